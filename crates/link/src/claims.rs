@@ -9,7 +9,7 @@ use overlane_core::identity::Verified;
 use overlane_core::overlay::Credential;
 use overlane_core::signal::{Answer, Offer, Source};
 use overlane_policy::PolicyRefusal;
-use overlane_policy::membership::{Denied, Membership};
+use overlane_policy::membership::{Denied, Membership, after_admission};
 use overlane_signal::claims::{self, FORWARD_DEADLINE, FORWARDED_MAX, ForwardingQuota, NO_LINK};
 use overlane_signal::credential::extract;
 use overlane_signal::registry::Direction;
@@ -136,8 +136,7 @@ impl Links {
             && (shown.pass.is_some() || membership.check(peer).is_ok());
         match self.ask_issuer(issuer, offer, source).await {
             Ok(answer) => Ok(Shown {
-                credential: extract(answer.sdp())
-                    .map(|answered| claims::after_admission(shown, answered)),
+                credential: extract(answer.sdp()).map(|answered| after_admission(shown, answered)),
                 admission: Some(answer.to_bytes()),
             }),
             Err(_) if is_known => Ok(unchanged),

@@ -37,11 +37,7 @@ impl Links {
 
     /// The account that the node at `url` claims.
     #[doc(hidden)]
-    pub async fn identify(
-        &self,
-        url: &NodeUrl,
-        deadline: Duration,
-    ) -> Result<Did, HttpError> {
+    pub async fn identify(&self, url: &NodeUrl, deadline: Duration) -> Result<Did, HttpError> {
         let mut call = Call::new(Method::POST, OFFER_PATH);
         call.headers
             .insert(PROBE_HEADER, HeaderValue::from_static("1"));

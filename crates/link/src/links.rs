@@ -17,12 +17,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
 use super::admission::Admission;
+use super::claims::Forwarder;
 use super::config::{EVENTS_WAITING_MAX, LinkConfig, SHUTDOWN_DEADLINE};
 use super::connection::WebRtc;
 use super::count::Held;
 use super::dial::{PathMemory, UrlDials};
 use super::driver::{Link, lock};
-use super::claims::Forwarder;
 use super::error::{DownReason, LinkError};
 use super::ice::{IceServers, LinkPath};
 use super::queued::Queued;

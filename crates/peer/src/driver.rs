@@ -11,8 +11,8 @@ pub use overlane_signal::{
 /// The parts of a link that need no I/O.
 pub mod link {
     pub use overlane_signal::{
-        claims, credential, dialling, error, fallback, handshake, http, listening, path, protocol, sdp,
-        spares, transport, url, visit,
+        claims, credential, dialling, error, fallback, handshake, http, listening, path, protocol,
+        sdp, spares, transport, url, visit,
     };
 }
 

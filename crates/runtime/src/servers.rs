@@ -121,7 +121,9 @@ impl Servers<'_> {
         let mut peers = self.0.peers();
         peers.retain(|peer| !is_stranger(peer));
         peers.sort_by_key(|peer| peer.state != PeerState::Linked);
-        let configured = peers.iter().filter_map(|peer| NodeUrl::parse_list(&peer.url).ok());
+        let configured = peers
+            .iter()
+            .filter_map(|peer| NodeUrl::parse_list(&peer.url).ok());
         let mut spares = self.0.parts().supervisor.spares().known();
         spares.retain(|spare| gate.check(spare.did).is_ok());
         let spares = spares.into_iter().map(|spare| spare.urls);

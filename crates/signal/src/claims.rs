@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use overlane_core::ordered::OrderedMap;
-use overlane_core::overlay::Credential;
 use overlane_core::replay::{Bucket, QuotaLimits};
 use overlane_core::ring::RingError;
 use overlane_core::signal::Source;
@@ -64,7 +63,11 @@ pub fn offer_in(request: &[u8]) -> Option<&[u8]> {
 /// Appends the issuer's encoded answer to a server's description.
 pub fn attach(sdp: String, admission: Option<&[u8]>) -> String {
     match admission {
-        Some(answer) => format!("{}\r\n{ATTRIBUTE}{}\r\n", sdp.trim_end(), hex::encode(answer)),
+        Some(answer) => format!(
+            "{}\r\n{ATTRIBUTE}{}\r\n",
+            sdp.trim_end(),
+            hex::encode(answer)
+        ),
         None => sdp,
     }
 }
@@ -72,14 +75,6 @@ pub fn attach(sdp: String, admission: Option<&[u8]>) -> String {
 /// The issuer's unverified answer in a server's description. A malformed one counts as none.
 pub fn extract(sdp: &str) -> Option<Vec<u8>> {
     hex::decode(sdp.lines().find_map(|line| line.strip_prefix(ATTRIBUTE))?).ok()
-}
-
-/// The credential that a newcomer has once it has taken the issuer's `answer` to its `offer`.
-pub fn after_admission(mut offer: Credential, answer: Credential) -> Credential {
-    offer.owner = answer.owner;
-    offer.charter = answer.charter;
-    offer.pass = answer.grant.or(offer.pass);
-    offer
 }
 
 /// What a server tells `newcomer` when the request to `issuer` has failed.

@@ -41,7 +41,8 @@ pub(super) async fn await_join(
     asked: AwaitJoinRequest,
 ) -> Answer<JoinStatusReport> {
     let AwaitJoinRequest { ticket, wait_ms } = asked;
-    let is_for_server = (ticket.parse()).is_ok_and(|invitation: Invitation| invitation.is_for_server());
+    let is_for_server =
+        (ticket.parse()).is_ok_and(|invitation: Invitation| invitation.is_for_server());
     let ticket = if Invitation::is_invitation(&ticket) {
         ticket
             .parse()

@@ -69,7 +69,7 @@ impl Sample {
 
     pub(super) async fn of_daemon(daemon: &Arc<Daemon>) -> Result<Self, ApiError> {
         let (facts, running, steps) = daemon.check(Purpose::Scrape, None).await?;
-        let has_public_url = !daemon.node.inspect().servers().stated_urls().is_empty();
+        let has_public_url = !running.stated_urls.is_empty();
         let offsets = running
             .diagnosis
             .clock_offsets

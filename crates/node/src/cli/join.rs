@@ -81,7 +81,9 @@ impl NodeTicket {
 
     /// Whether its addresses are the invited node's own, which the issuer dials.
     pub(super) fn is_for_server(&self) -> bool {
-        self.invitation.as_ref().is_some_and(Invitation::is_for_server)
+        self.invitation
+            .as_ref()
+            .is_some_and(Invitation::is_for_server)
     }
 
     /// Refuses an invitation beside `--open`.

@@ -52,7 +52,12 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
 }
 
 /// Makes this node the owner.
-pub(super) fn recover(home: &Home, file: &Path, keep: bool, output: &Output) -> Result<Done, Failure> {
+pub(super) fn recover(
+    home: &Home,
+    file: &Path,
+    keep: bool,
+    output: &Output,
+) -> Result<Done, Failure> {
     let body = RecoverOverlayRequest {
         key: read(file)?.to_string(),
         keep,

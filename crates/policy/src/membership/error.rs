@@ -121,7 +121,9 @@ pub enum MembershipError {
     BadTerms,
     /// A server's ticket is for one machine at one address.
     #[code(like = Self::BadTerms)]
-    #[error("a server's invitation admits one account, and cannot be shared, confined or given other URLs")]
+    #[error(
+        "a server's invitation admits one account, and cannot be shared, confined or given other URLs"
+    )]
     BadServerTerms,
     /// This node has reached the limit of unused invitations.
     #[code("overlay/too_many_invitations", RefusedByBound)]

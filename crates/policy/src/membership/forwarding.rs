@@ -100,3 +100,12 @@ impl Membership {
         claim.is_some_and(|claim| claim.verify(overlay, account).is_some())
     }
 }
+
+/// The credential that a newcomer has once it has taken the issuer's `answer` to its `offer`.
+#[doc(hidden)]
+pub fn after_admission(mut offer: Credential, answer: Credential) -> Credential {
+    offer.owner = answer.owner;
+    offer.charter = answer.charter;
+    offer.pass = answer.grant.or(offer.pass);
+    offer
+}

@@ -46,6 +46,8 @@ use authority::Authority;
 #[doc(hidden)]
 pub use entitlement::{Entitlement, Evidence, Naming, Records};
 pub use error::{Denied, MembershipError};
+#[doc(hidden)]
+pub use forwarding::after_admission;
 pub use gate::{Gate, Mismatch};
 #[doc(hidden)]
 pub use gossip::Gossip;

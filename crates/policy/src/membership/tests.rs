@@ -1,4 +1,5 @@
 mod entitlement;
+mod forwarding;
 mod gossip;
 mod governance;
 mod names;

@@ -52,8 +52,8 @@ mod postgres;
 mod queue_stats;
 mod repair;
 mod restoring;
-mod stores;
 pub(crate) mod server;
+mod stores;
 mod team;
 mod tenancy;
 

@@ -40,7 +40,7 @@ impl Home {
 /// Where a node must listen to answer at `url`. `None` if a reverse proxy answers there.
 fn listen_address(url: &NodeUrl) -> Option<SocketAddr> {
     let host: IpAddr = match url.address() {
-        _ if url.is_tls() || url.path("").len() > 1 => return None,
+        _ if url.is_tls() || !url.path("").is_empty() => return None,
         Some(address) if url.is_local() => address.ip(),
         None if url.is_local() => Ipv4Addr::LOCALHOST.into(),
         Some(address) if address.is_ipv6() => Ipv6Addr::UNSPECIFIED.into(),

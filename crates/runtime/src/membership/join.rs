@@ -1,7 +1,7 @@
 //! Tickets, and joining the node that issued one.
 
-use overlane_core::{Coded, Did};
 use overlane_core::ring::Ticket;
+use overlane_core::{Coded, Did};
 use overlane_home::peer_url;
 use overlane_link::LinkError;
 use overlane_link::http::URL_SEPARATOR;

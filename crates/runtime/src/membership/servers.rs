@@ -60,7 +60,7 @@ impl Node {
         let ticket = invitation.ticket().clone();
         let urls = NodeUrl::parse_list(&url_of(&ticket)).unwrap_or_default();
         let saved = edit_config(self, move |home| {
-            Home::at(home.dir()).save_server_settings(&ticket)
+            Home::from(home.clone()).save_server_settings(&ticket)
         });
         saved.await.transpose()?;
         for warning in self.inspect().servers().advertise(urls).await? {
@@ -75,7 +75,11 @@ impl Members {
     ///
     /// # Errors
     /// [`NodeError::Closed`]
-    pub async fn await_issuer(&self, issuer: Did, within: Duration) -> Result<JoinStatus, NodeError> {
+    pub async fn await_issuer(
+        &self,
+        issuer: Did,
+        within: Duration,
+    ) -> Result<JoinStatus, NodeError> {
         let started = Instant::now();
         while !self.membership().is_some_and(|own| own.is_admitted()) {
             if started.elapsed() >= within {

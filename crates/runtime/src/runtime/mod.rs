@@ -57,7 +57,7 @@ use crate::delivery::{HandOver, QueueClient, Turns};
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
 use crate::home::Leftovers;
-use crate::membership::Registrar;
+use crate::membership::{Registrar, keep_pass};
 use crate::messages::Messages;
 use crate::node::{Node, Parts};
 use crate::permits::SendPermits;

@@ -2,6 +2,7 @@
 
 use futures_channel::oneshot;
 use overlane_core::identity::AccountKey;
+use overlane_core::overlay::Invitation;
 use overlane_core::{Did, Fault};
 use overlane_peer::{Ask, AskId};
 use overlane_storage_web::now;

@@ -92,6 +92,7 @@ impl Daemon {
         facts.running = Some(Running {
             diagnosis: self.diagnosis(status.replay_table_full),
             status,
+            stated_urls: self.node.inspect().servers().stated_urls(),
             inbox: Some(inbox::show(Arc::clone(self)).await?),
             consumers: Some(consumers),
             group_problems: survey.problems,

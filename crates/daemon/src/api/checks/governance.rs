@@ -11,7 +11,8 @@ pub(super) fn step(facts: &Facts, running: &Running) -> Option<Step> {
         return None;
     }
     let is_public = |url: &NodeUrl| !url.is_local() && !url.is_private();
-    let has_public = |urls: &str| NodeUrl::parse_list(urls).is_ok_and(|urls| urls.iter().any(is_public));
+    let has_public =
+        |urls: &str| NodeUrl::parse_list(urls).is_ok_and(|urls| urls.iter().any(is_public));
     let mut own_urls = running.stated_urls.iter().chain(&running.status.url);
     let is_server = own_urls.any(|url| has_public(url));
     let peers = running.status.peers.iter();

@@ -18,7 +18,8 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
         .as_ref()
         .is_some_and(|running| running.links_up() > 0);
     let waiting = report.refusal.as_ref();
-    if let Some(cause) = waiting.filter(|cause| !has_links && cause.error == Denied::ISSUER_OFFLINE) {
+    if let Some(cause) = waiting.filter(|cause| !has_links && cause.error == Denied::ISSUER_OFFLINE)
+    {
         let found = format!("{} ({})", cause.message, cause.error);
         let meaning = "only the node that issued a ticket can redeem it";
         let step = Step::good(STEP, tried, &found);
