@@ -3,13 +3,17 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use overlane_core::ring::Ticket;
-use overlane_home::peer_url;
+use overlane_home::{HomeDir, peer_url};
 use overlane_link::http::{NodeUrl, URL_SEPARATOR};
 
 use super::team::is_chosen;
 use super::{Home, HomeError, Sources};
 
 impl Home {
+    pub(crate) fn of(dir: &HomeDir) -> Self {
+        Self(dir.clone())
+    }
+
     /// Makes the home that of a team's server at the ticket's URL, except where its operator has chosen otherwise.
     pub(crate) fn save_server_settings(&self, ticket: &Ticket) -> Result<(), HomeError> {
         let sources = Sources::of_process();

@@ -60,7 +60,7 @@ impl Node {
         let ticket = invitation.ticket().clone();
         let urls = NodeUrl::parse_list(&url_of(&ticket)).unwrap_or_default();
         let saved = edit_config(self, move |home| {
-            Home::from(home.clone()).save_server_settings(&ticket)
+            Home::of(home).save_server_settings(&ticket)
         });
         saved.await.transpose()?;
         for warning in self.inspect().servers().advertise(urls).await? {

@@ -21,6 +21,9 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let credential = link::credential::extract(&String::from_utf8_lossy(input));
     let again = link::credential::attach(String::new(), credential.clone());
     assert_eq!(link::credential::extract(&again), credential);
+    let admission = overlane_signal::claims::extract(&String::from_utf8_lossy(input));
+    let again = overlane_signal::claims::attach(String::new(), admission.as_deref());
+    assert_eq!(overlane_signal::claims::extract(&again), admission);
     let Ok(first) = Description::parse(&String::from_utf8_lossy(input)) else {
         return;
     };

@@ -118,13 +118,14 @@ pub(in crate::api) async fn invite_node(
     let NodeTicketRequest { name } = asked;
     let node = &daemon.node;
     let urls = node.inspect().urls();
-    let only_here = urls
-        .iter()
-        .all(|url| NodeUrl::parse(url).is_ok_and(|url| url.is_local()));
+    let is_local = |url: &String| NodeUrl::parse(url).is_ok_and(|url| url.is_local());
+    let mut only_here = urls.iter().all(is_local);
     let (start, ticket) = if node.members().membership().is_some() {
         let mut options = InviteOptions::default();
         options.name = name;
-        ("start", node.invite(options).await?.to_string())
+        let invitation = node.invite(options).await?;
+        only_here = invitation.ticket().urls.iter().all(is_local);
+        ("start", invitation.to_string())
     } else if urls.is_empty() {
         return Err(ApiError::NoUrl);
     } else {

@@ -37,6 +37,10 @@ const FOLLOWED: &[(&str, &str)] = &[
         "cli_a_message_that_a_corrected_clock_has_expired_is_retried_once",
     ),
     ("failing", "cli_a_failing_message_is_shown_and_parked"),
+    (
+        "governance",
+        "cli_a_team_is_taken_off_its_server_as_advised",
+    ),
     ("groups", "cli_a_group_is_wound_up_as_advised"),
     ("identity", "cli_a_copied_home_is_replaced_by_a_new_one"),
     ("leaf", "cli_a_higher_limit_lets_a_refused_leaf_in"),

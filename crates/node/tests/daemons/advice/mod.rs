@@ -10,6 +10,7 @@ mod limits;
 mod mail;
 mod members;
 mod queues;
+mod servers;
 
 use std::fs;
 use std::path::Path;

@@ -10,6 +10,7 @@ mod life_cycle;
 mod messaging;
 mod rules;
 mod saves;
+mod servers;
 mod short_runs;
 mod stopped;
 mod streams;
