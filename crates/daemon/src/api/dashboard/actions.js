@@ -1,11 +1,11 @@
 // What the views' buttons and forms do. An action returns the text for its section's status line.
-import { call } from "./ask.js";
+import { call, download } from "./ask.js";
 import { choose, copy, failure, lengthen, peerText, prompt, showTicket, valuesOf } from "./controls.js";
 import { listMoreParked, retry, retryAll } from "./delivery.js";
 import { byId, el } from "./dom.js";
 import { describeMember, noteAnswers } from "./members.js";
 import { describe, follow, outcome } from "./outbox.js";
-import { readPosts } from "./posts.js";
+import { readPosts, whoIsHere } from "./posts.js";
 import { command, count, did, nameOf } from "./words.js";
 
 /** @typedef {import("./outbox.js").Sent} Sent */
@@ -41,41 +41,51 @@ const showFileTicket = ({ ticket }) => showTicket("File ticket", "The recipient 
 
 /**
  * A received message with its whole body, unless it has left the queue.
- * @type {(id: string) => Promise<{ text: string | null, hex?: string, file_name?: string } | undefined>}
+ * @type {(id: string, report: (text: string) => void) => Promise<{ text: string | null, hex?: string, file_name?: string } | undefined>}
  */
-const wholeMessage = async (id) => (await call("GET", `/v1/queue?${new URLSearchParams({ id, text: "true" })}`)).messages[0];
+async function wholeMessage(id, report) {
+  report("Downloading…");
+  const path = `/v1/queue?${new URLSearchParams({ id, text: "true" })}`;
+  return (await download(path, (percent) => report(`Downloading… ${percent} %`))).messages[0];
+}
 
 /** @type {(overlay: WithMail, fate: string) => unknown} */
 const mailNote = ({ set_aside_mail: { mails, partial } }, fate) => [mails > 0 && ` Its uncollected mail (${count(mails, "mail", "mails")}) is ${fate}.`,
   partial && " A server did not answer, so its mail is not counted."];
 
 /** @param {string} id */
-const resend = async (id) => `The message was sent again, and ${describe(await call("POST", `/v1/outbox/${id}/retry`))}.`;
+async function resend(id) {
+  /** @type {Sent} */
+  const sent = await call("POST", `/v1/outbox/${id}/retry`);
+  follow("pending-result", sent);
+  return outcome("pending-result", sent);
+}
 
 /** @param {string} member */
 const renameMember = (member) => prompt({ title: "Rename this member", verb: "Rename", fields: [{ name: "name", label: "Name", value: nameOf(member) }],
   text: "The name changes for the whole team. Messages to the old name then fail." },
 ({ name }) => call("POST", "/v1/overlay/rename", { member, name }).then(() => `Renamed to ${name}.`));
 
-/** @type {Record<string, (argument: string, values: Record<string, string>) => Promise<unknown>>} */
+/** @type {Record<string, (argument: string, values: Record<string, string>, report: (text: string) => void) => Promise<unknown>>} */
 const ACTIONS = {
   copy,
   readPosts,
   renameMember,
   resend,
+  whoIsHere,
 
   async send(_, { to, text }) {
     const content = JSON.stringify([to, text]);
     if (draft.content !== content) draft = { content, key: crypto.randomUUID() };
-    follow(undefined);
+    follow("send-result", undefined);
     const query = new URLSearchParams({ to, wait: "10s", until: "settled" });
     /** @type {Sent} */
     const sent = await call("POST", `/v1/messages?${query}`, text, { "idempotency-key": draft.key });
     draft = { content: "", key: "" };
     const rejected = sent.state === "rejected";
     if (!rejected && field("send-text").value === text) field("send-text").value = "";
-    follow(sent);
-    return outcome(sent);
+    follow("send-result", sent);
+    return outcome("send-result", sent);
   },
 
   resendUnconfirmed: (id) => prompt({ title: "Send this message again?", text: "It may have arrived, and would then arrive twice.", verb: "Send again" }, () => resend(id)),
@@ -85,15 +95,16 @@ const ACTIONS = {
 
   showMore: async (listing) => lengthen(listing),
 
-  async readMessage(id) {
-    const message = await wholeMessage(id);
+  async readMessage(id, _, report) {
+    const message = await wholeMessage(id, report);
+    report("");
     if (message === undefined) return "The message is no longer in the queue.";
     if (message.text === null) return "The message is not text. Download it instead.";
     return choose("Message", el("p", { class: "body posts", role: "group", "aria-label": "Text", tabindex: "0" }, peerText(message.text)), []);
   },
 
-  async download(id) {
-    const message = await wholeMessage(id);
+  async download(id, _, report) {
+    const message = await wholeMessage(id, report);
     if (message === undefined) return "The message is no longer in the queue.";
     // This type keeps the browser from showing a peer's file as a page of this origin.
     const href = URL.createObjectURL(new Blob([message.text ?? fromHex(message.hex ?? "")], { type: "application/octet-stream" }));
@@ -241,8 +252,9 @@ export function handleActions(changed) {
     const result = source.closest("section")?.querySelector(".result");
     if (running.has(source)) return;
     running.add(source);
-    result?.replaceChildren({ send: "Sending…", pingMembers: "Checking…" }[action] ?? "");
-    const text = await ACTIONS[action](argument, values).catch(failure);
+    result?.replaceChildren({ send: "Sending…", pingMembers: "Checking…", whoIsHere: "Asking…" }[action] ?? "");
+    if (result?.id === "pending-result") follow(result.id, undefined);
+    const text = await ACTIONS[action](argument, values, (progress) => result?.replaceChildren(progress)).catch(failure);
     result?.replaceChildren(...el("span", {}, text).childNodes);
     running.delete(source);
     changed();

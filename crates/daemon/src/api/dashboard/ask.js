@@ -61,6 +61,24 @@ export async function call(method, path, content, headers = {}) {
   return (await get(path, token(), "application/json", undefined, request)).json().catch(broken);
 }
 
+// As `call`, for a large answer. `progress` gets every fifth percent, so that a screen reader can keep up.
+export async function download(path, progress) {
+  const answer = await get(path, token(), "application/json");
+  const total = Number(answer.headers.get("content-length"));
+  let received = 0;
+  let reported = 0;
+  const counted = answer.body.pipeThrough(new TransformStream({
+    transform(chunk, output) {
+      received += chunk.length;
+      const percent = total > 0 ? 5 * Math.floor(20 * received / total) : 0;
+      if (percent > reported) progress(percent);
+      reported = percent;
+      output.enqueue(chunk);
+    },
+  }));
+  return new Response(counted).json().catch(broken);
+}
+
 // What happens in the node from now on, until it ends.
 export async function* events(token, signal) {
   const answer = await get("/v1/events", token, "text/event-stream", signal);

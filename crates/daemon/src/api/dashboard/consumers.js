@@ -43,7 +43,8 @@ export async function refreshConsumers(leased, status, token, signal) {
   const report = ask(`/v1/consumers?limit=${LISTED}`, token, signal);
   show("consumers", await orFailure(async () => {
     const { consumers, total_consumers } = await report;
-    return [list([...consumers.map(consumerItem), ...listenerItems(status)], "No consumer is connected. To start one: ", command("recv")), more(total_consumers)];
+    const listeners = await listenerItems(status, () => ask("/v1/groups", token, signal));
+    return [list([...consumers.map(consumerItem), ...listeners], "No consumer is connected. To start one: ", command("recv")), more(total_consumers)];
   }));
   show("jobs", await orFailure(async () => {
     const { consumers, running } = await report;

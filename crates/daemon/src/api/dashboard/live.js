@@ -1,7 +1,7 @@
 // Live messages in the Queues view: their rates, what was dropped, and the listeners.
 import { detail, item, peerText } from "./controls.js";
 import { el, empty, table } from "./dom.js";
-import { command, count, duration, number } from "./words.js";
+import { command, count, duration, number, short } from "./words.js";
 
 /**
  * @typedef {Record<string, number>} Counts
@@ -27,13 +27,21 @@ const OUTCOMES = {
 };
 
 // The namespace under which the node keeps a group's listeners.
-const GROUP_STREAM = /^overlane\/([^/]{8})[^/]*\/(.*)$/s;
+const GROUP_STREAM = /^overlane\/([^/]+)\/(.*)$/s;
 
 const precise = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
 /** @type {(activity: Activity | undefined, outcome: string) => string} */
 export const rate = (activity, outcome) => precise.format(
   activity ? (activity.outgoing[outcome] ?? activity.incoming[outcome] ?? 0) * 1_000 / Math.max(activity.span_ms, 1_000) : 0);
+
+/** @param {Activity | undefined} activity */
+export function dropRate(activity) {
+  const counts = [...Object.entries(activity?.outgoing ?? {}), ...Object.entries(activity?.incoming ?? {})];
+  // An unconfirmed message may have arrived.
+  const dropped = counts.filter(([outcome]) => !["sent", "received", "unconfirmed"].includes(outcome)).reduce((sum, [, value]) => sum + value, 0);
+  return precise.format(dropped * 1_000 / Math.max(activity?.span_ms ?? 0, 1_000));
+}
 
 /** @param {LiveStatus} status */
 export function liveCounts({ live, live_activity: activity }) {
@@ -45,8 +53,15 @@ export function liveCounts({ live, live_activity: activity }) {
     activity && detail(`The rates cover the last ${duration(activity.span_ms)}.`)];
 }
 
-/** @param {LiveStatus} status */
-export const listenerItems = ({ live_activity: activity }) => Object.entries(activity?.listeners ?? {}).map(([namespace, listeners]) => item([
-  el("p", {}, el("strong", {}, count(listeners, "listener", "listeners")), " for live messages"),
-  detail(peerText(namespace.replace(GROUP_STREAM, "$2, in the group $1"))),
-]));
+/** @type {(status: LiveStatus, getGroups: () => Promise<{ groups: import("./overview.js").Group[] }>) => Promise<HTMLElement[]>} */
+export async function listenerItems({ live_activity: activity }, getGroups) {
+  const streams = Object.entries(activity?.listeners ?? {});
+  const { groups } = streams.some(([stream]) => GROUP_STREAM.test(stream)) ? await getGroups() : { groups: [] };
+  return streams.map(([stream, listeners]) => {
+    const [, id, namespace = stream] = GROUP_STREAM.exec(stream) ?? [];
+    return item([
+      el("p", {}, el("strong", {}, count(listeners, "listener", "listeners")), " for live messages"),
+      detail(peerText(namespace), id && [", in the group ", peerText(groups.find(({ group }) => group === id)?.name ?? short(id))]),
+    ]);
+  });
+}

@@ -29,6 +29,7 @@ const PROBLEMS = {
   "delivery/refused": "was rejected; ask the recipient to add you as a contact or an allowed sender",
   "delivery/offline": "is waiting, because the recipient is offline or unreachable",
   "delivery/receiver_full": "is waiting, because the recipient's queue is full",
+  "overlay/removed": "cannot be delivered, because the recipient or this node was removed from the team; it waits for a readmission until it expires",
   "seal/no_key": "is waiting, because no node knows the recipient's key; check the DID",
 };
 
@@ -44,24 +45,28 @@ export function describe({ state, problem, held_by: holders, arrived }) {
   return PROBLEMS[problem] ?? (isPending(state) ? `is waiting (${problem})` : `${STATES[state] ?? state} (${problem})`);
 }
 
-/** @type {Sent | undefined} */
-let latest;
+/**
+ * The message that each status line reports on, by the line's id.
+ * @type {Map<string, Sent | undefined>}
+ */
+const followed = new Map();
 
-/** @param {Sent} sent */
-export const outcome = (sent) => el("span", { class: sent.state === "rejected" && "bad" }, "The message to ", did(sent.to), ` ${describe(sent)}.`);
+/** @type {(line: string, sent: Sent) => HTMLElement} */
+export const outcome = (line, sent) => el("span", { class: sent.state === "rejected" && "bad" }, "The message to ", did(sent.to),
+  line === "pending-result" && " was sent again, and", ` ${describe(sent)}.`);
 
 /**
- * Keeps the form's status line up to date with this message, or with none.
- * @param {Sent | undefined} sent
+ * Keeps the status line of the form or of the list up to date with this message, or with none.
+ * @type {(line: string, sent: Sent | undefined) => void}
  */
-export function follow(sent) {
-  latest = sent;
-  show("send-actions", sent && isPending(sent.state) && button("Cancel", "the message just sent", "cancel", sent.id));
+export function follow(line, sent) {
+  followed.set(line, sent);
+  if (line === "send-result") show("send-actions", sent && isPending(sent.state) && button("Cancel", "the message just sent", "cancel", sent.id));
 }
 
-/** @param {Get} get */
-export async function refreshLatest(get) {
-  const known = latest;
+/** @type {(line: string, get: Get) => Promise<void>} */
+async function refreshLine(line, get) {
+  const known = followed.get(line);
   if (!known) return;
   /** @type {Sent | undefined} */
   const sent = known.state === "delivered" ? known : await get(`/v1/outbox/${known.retried_as ?? known.id}`).catch((error) => {
@@ -70,10 +75,13 @@ export async function refreshLatest(get) {
     throw error;
   });
   // Another message may have been sent meanwhile.
-  if (latest !== known) return;
-  follow(sent);
-  show("send-result", sent && outcome(sent));
+  if (followed.get(line) !== known) return;
+  follow(line, sent);
+  show(line, sent && outcome(line, sent));
 }
+
+/** @param {Get} get */
+export const refreshFollowed = (get) => Promise.all([...followed.keys()].map((line) => refreshLine(line, get)));
 
 /** @param {Excerpt} excerpt */
 const beginning = ({ bytes: size, file_name: name, text }) => [
@@ -96,11 +104,15 @@ function row(sent) {
 
 /** @type {(total: number, get: Get) => Promise<unknown>} */
 export async function sentLists(total, get) {
-  /** @type {{ messages: Sent[] }[]} */
-  const [{ messages: pending }, { messages: failed }] = await Promise.all([
-    get(`/v1/outbox?text=true&limit=${lengthOf("pending")}`), get(`/v1/outbox?text=true&unresolved=true&limit=${lengthOf("undelivered")}`)]);
+  /** @type {(filter: string, listing: string) => Promise<Sent[]>} */
+  const listed = async (filter, listing) => /** @type {{ messages: Sent[] }} */ (await get(`/v1/outbox?text=true${filter}&limit=${lengthOf(listing)}`)).messages;
+  const [pending, unresolved] = await Promise.all([listed("", "pending"), listed("&unresolved=true", "undelivered")]);
+  const isCut = unresolved.length === lengthOf("undelivered");
+  const final = unresolved.filter((sent) => !sent.excerpt);
+  // Rejected messages have no button, so they must not push out those that do.
+  const retryable = isCut && final.length > 0 ? await listed("&retryable=true", "undelivered") : unresolved.filter((sent) => sent.excerpt);
   return [list(pending.map(row), "No messages are waiting for delivery."),
     total > lengthOf("pending") && showMore("pending", `${number(total - pending.length)} more`, command("outbox list")),
-    failed.length > 0 && [el("h3", {}, "Not delivered"), list(failed.map(row))],
-    failed.length === lengthOf("undelivered") && showMore("undelivered", "There may be more", command("outbox list --failed"))];
+    unresolved.length > 0 && [el("h3", {}, "Not delivered"), list([...retryable, ...final].map(row))],
+    isCut && showMore("undelivered", "There may be more", command("outbox list --failed"))];
 }

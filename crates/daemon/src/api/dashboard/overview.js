@@ -2,9 +2,9 @@
 import { ask } from "./ask.js";
 import { button, detail, item, lengthOf, list, messageBody, orFailure, peerText, showMore } from "./controls.js";
 import { byId, code, el, show } from "./dom.js";
-import { rate } from "./live.js";
+import { dropRate, rate } from "./live.js";
 import { checkPresence, mayInvite, othersIn, tally } from "./members.js";
-import { refreshLatest, sentLists } from "./outbox.js";
+import { refreshFollowed, sentLists } from "./outbox.js";
 import { allNames, bytes, clock, command, count, did, isContact, isOwn, label, nameOf, number, short, withNames } from "./words.js";
 
 /**
@@ -118,6 +118,7 @@ function group({ group: id, name, owned, member, members, posts, waiting, no_roo
     error && el("p", { class: "warning" }, "The last sync failed: ", code(error)),
   ], [
     posts > 0 && button("Read", `the posts of ${name}`, "readPosts", id),
+    button("Who is here", `in ${name}`, "whoIsHere", id),
     member && button("Post", `to ${name}`, "post", id),
     owned && button("Invite", `to ${name}`, "inviteMember", id),
     owned && isPrivate && button("Invite all", `members to ${name}`, "inviteAll", id),
@@ -182,11 +183,13 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
   const colleagues = others.filter((member) => member.name !== null && !removed.has(member.did) && !listed.has(member.did));
   const people = [...contacts, ...colleagues.map((member) => ({ ...member, blocked: false }))];
   const parked = status.delivery?.parked ?? 0;
+  const dropped = dropRate(status.live_activity);
 
   show("figures", overlay.role !== "open" && figure("members-title", `of ${count(online + offline + unknown, "member", "members")} online${unknown > 0 ? `, ${number(unknown)} unknown` : ""}`, number(online)),
     figure("contacts-title", people.length === 1 ? "contact" : "contacts", number(people.length)), figure("unread-title", "unread", number(received - parked)),
     figure("pending-title", "pending", number(outbox)), figure("parked-title", "parked", number(parked), parked > 0),
-    status.live_activity && figure("live-title", `live/s received, ${rate(status.live_activity, "sent")} sent`, rate(status.live_activity, "received")));
+    status.live_activity && figure("live-title", `live/s received, ${rate(status.live_activity, "sent")} sent`, rate(status.live_activity, "received")),
+    dropped !== "0" && figure("live-title", "live/s dropped", dropped, true));
   byId("invite").hidden = overlay.role !== "open" && !mayInvite(overlay);
   byId("invite").dataset.argument = overlay.role;
   show("own", button("Copy my DID", "to the clipboard", "copy", status.did));
@@ -206,7 +209,7 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
         messages.length === limit && received - parked > limit && showMore("unread", `${number(received - parked - limit)} more`, command("queue list"))];
     }),
     section("pending", () => sentLists(outbox, get)),
-    refreshLatest(get),
+    refreshFollowed(get),
     section("groups", async () => {
       /** @type {{ groups: Group[] }} */
       const { groups } = await get("/v1/groups");

@@ -1,8 +1,8 @@
-// Shows a group's posts in a dialog, a page at a time from the newest.
+// A group's dialogs: its posts, a page at a time from the newest, and its members.
 import { call } from "./ask.js";
 import { choose, detail, item, list, peerText } from "./controls.js";
 import { el } from "./dom.js";
-import { clock, did } from "./words.js";
+import { clock, did, label, number } from "./words.js";
 
 /** @typedef {{ seq: number, author: string, written_ms: number, text?: string | null, body?: string | null }} Post */
 
@@ -43,4 +43,21 @@ export async function readPosts(group) {
     const content = el("div", attributes, list(posts.map(row), "No posts on this node."));
     if (!(await choose("Posts, newest first", content, [end > 0 && "Earlier posts"]))) return;
   }
+}
+
+/**
+ * Lists every member, those that are in the group's room first. Asking does not put this node there.
+ * @param {string} group
+ */
+export async function whoIsHere(group) {
+  /** @type {[{ groups: import("./overview.js").Group[] }, { here: { member: string }[] | null }]} */
+  const [{ groups }, { here }] = await Promise.all([call("GET", "/v1/groups"),
+    // The members are known even if this node may not ask.
+    call("GET", `/v1/groups/who?${new URLSearchParams({ group })}`).catch(() => ({ here: null }))]);
+  const present = new Set(here?.map(({ member }) => member));
+  const members = [...new Set([...present, ...groups.find((listed) => listed.group === group)?.members ?? []])]
+    .sort((one, other) => Number(present.has(other)) - Number(present.has(one)) || label(one).localeCompare(label(other)));
+  const rows = members.map((member) => item([el("p", {}, did(member), present.has(member) && [" ", el("strong", {}, "is here")])]));
+  const summary = here === null ? "No host has said who is here." : `Here now: ${number(present.size)} of ${number(members.length)}.`;
+  await choose("Members", [el("p", {}, summary), el("div", { class: "posts", role: "group", "aria-label": "Members", tabindex: "0" }, list(rows, "No members."))], []);
 }

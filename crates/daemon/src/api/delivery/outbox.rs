@@ -82,8 +82,10 @@ pub(in crate::api) struct ListParams {
     to: Option<String>,
     /// List those that ended without a confirmed delivery instead: those of the last 7 days, and all that can be retried.
     failed: Option<bool>,
-    /// Like `failed`, without those that were sent again or have arrived after all.
+    /// Like `failed`, with only the `retryable` ones and those that their destination has rejected or lost.
     unresolved: Option<bool>,
+    /// Like `failed`, with only those that have their body, and were neither sent again nor confirmed later.
+    retryable: Option<bool>,
     /// Include an `excerpt` of each body that is still here. An application's token cannot ask for this.
     text: Option<bool>,
     /// Continue after this message id.
@@ -99,6 +101,7 @@ pub(in crate::api) async fn list_outbox(daemon: Shared, params: ListParams) -> A
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let outbox = daemon.node.outbox();
     let listed = match (params.unresolved, params.failed) {
+        _ if params.retryable == Some(true) => outbox.retryable(to, after, limit).await?,
         (Some(true), _) => outbox.unresolved(to, after, limit).await?,
         (_, Some(true)) => outbox.failed(to, after, limit).await?,
         _ => outbox.pending(to, after, limit).await?,

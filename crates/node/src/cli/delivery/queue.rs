@@ -177,7 +177,7 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                     return Err(Failure::of(CliCode::NotInQueue, message));
                 };
                 if !output.json {
-                    notice(state(&message));
+                    notice(crate::cli::output::names::in_message(&state(&message)));
                 }
                 super::recv::print_one(message, output).map(|()| Done::Yes)
             }

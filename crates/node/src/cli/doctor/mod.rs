@@ -251,7 +251,7 @@ pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Don
             Some(_) => " (active)",
             None => "",
         };
-        format!("{word}{mode}: {}", health.why)
+        format!("{word}{mode}: {}", names::in_message(&health.why))
     })?;
     // A supervisor gets only the line.
     if output.is_terminal() {

@@ -14,7 +14,7 @@ use crate::support::temp_dir;
 /// Opens a node that nobody can dial.
 async fn behind_nat(dir: &Path, name: &str) -> Result<Node> {
     let builder = NodeBuilder::open(dir.join(name)).await?;
-    Ok(builder.name(name).no_listener().spawn().await?)
+    Ok(builder.name(name).no_listen().spawn().await?)
 }
 
 async fn add_server(issuer: &Node, dir: &Path) -> Result<Node> {
