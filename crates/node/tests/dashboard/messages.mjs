@@ -57,7 +57,7 @@ await test("a group shows all its members and who is here, and a listener names 
   const absent = await Promise.all(Array.from({ length: 11 }, (_, number) => colleague(`shop-${"abcdefghijk"[number].repeat(4)}`)));
   await hub.overlane("group", "invite", "plant", "--all");
   for (const node of absent) await node.process.stop();
-  const listeners = [hub, pump].map((node) => spawn(program, ["--home", node.home, "group", "recv", "plant", "--live", "--namespace", "heat"], { stdio: "ignore" }));
+  const listeners = [hub, pump].map((node) => spawn(program, ["--home", node.home, "recv", "--live", "--group", "plant", "--namespace", "heat"], { stdio: "ignore" }));
   try {
     await press("Queues");
     await shows("#consumers", /heat, in the group plant/);
