@@ -37,12 +37,15 @@ impl Node {
             }
             return Ok(vec![url.clone()]);
         }
-        if !options.urls.is_empty() || !servers.stated_urls().is_empty() {
+        let others = servers.urls_of_others();
+        // Earlier releases saved a server's URL as the node's own if it was given for an invitation.
+        let is_own = |url: &String| others.iter().all(|other| other.to_string() != *url);
+        if !options.urls.is_empty() || servers.stated_urls().iter().any(is_own) {
             return Ok(options.urls.clone());
         }
         let own = self.inspect().urls();
         let own = Vec::from_iter(own.iter().filter_map(|url| NodeUrl::parse(url).ok()));
-        let urls = choose_urls(own, servers.urls_of_others());
+        let urls = choose_urls(own, others);
         Ok(urls.iter().map(NodeUrl::to_string).collect())
     }
 
