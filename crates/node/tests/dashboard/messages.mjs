@@ -103,7 +103,8 @@ await test("cancelled and rejected messages hide no retryable one, and the line 
   for (let order = 0; order < 10; order += 1) await hub.send(pump, "refused", "--wait", "60").catch(() => {});
   await pump.overlane("contact", "unblock", "hub");
   await pump.process.stop();
-  for (let order = 0; order < 10; order += 1) await hub.overlane("outbox", "cancel", (await hub.send(pump, "mistake", "--wait", "0")).id);
+  for (let order = 0; order < 10; order += 1) await hub.send(pump, "mistake", "--wait", "0");
+  await hub.overlane("outbox", "cancel", "--to", "pump");
   await hub.send(pump, "the order", "--ttl", "3s", "--wait", "0");
   await shows("#pending", /Not delivered.*the order.*expired.*Retry.*rejected/);
   assert.doesNotMatch(await page.textContent("#pending") ?? "", /cancelled/);
