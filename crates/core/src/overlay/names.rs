@@ -45,6 +45,11 @@ record! {
 }
 
 impl NameEntry {
+    /// The member's tags. An entry of this format has none.
+    pub fn tags(&self) -> impl Iterator<Item = &str> {
+        std::iter::empty()
+    }
+
     /// An entry without a name or a key.
     pub fn new(account: Did) -> Self {
         Self {

@@ -12,6 +12,7 @@
 
 mod gossip;
 mod pages;
+mod queries;
 
 use std::sync::{Arc, OnceLock};
 
