@@ -128,8 +128,6 @@ export class Api {
   #closed = false;
   /** @type {Set<{ destroy(): void }>} */
   #requests = new Set();
-  /** @type {Set<string>} */
-  #doubts = new Set();
 
   /**
    * @param {string} name The home or the URL, for error messages.
@@ -330,12 +328,6 @@ export class Api {
     const response = await new Promise((resolve, reject) => {
       outgoing.on("response", resolve).on("upgrade", resolve).on("error", reject).end(content);
     });
-    const doubt = response.headers["overlane-name-doubt"];
-    if (typeof doubt === "string" && (doubt.endsWith(" shadowing") || !this.#doubts.has(doubt))) {
-      this.#doubts.add(doubt);
-      const warning = `a recipient's name is in doubt (${doubt}); \`overlane --home DIR doctor\` has the remedy`;
-      process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_NAME_IN_DOUBT" });
-    }
     if (response.statusCode === (outgoing.hasHeader("upgrade") ? 101 : 200)) return ofOwnProtocol(response);
     const { error, fault, message } = /** @type {{ error?: string, fault: Fault, message: string }} */ (await json(response));
     if (!error) throw new Error(`HTTP status ${response.statusCode}`);

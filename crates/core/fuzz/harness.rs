@@ -9,8 +9,7 @@ use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
 use overlane_core::manifest::Manifest;
 use overlane_core::overlay::{
-    Anchor, Certificate, CertificateSubject, Charter, Credential, Invitation, OverlayId,
-    RecoveryKey, RosterMessage,
+    Anchor, Charter, Credential, Invitation, NameEntry, OverlayId, RecoveryKey, RosterMessage,
 };
 use overlane_core::replay::Fence;
 use overlane_core::replay::marker::Marker;
@@ -196,15 +195,8 @@ fn overlay(bytes: &[u8]) {
     let _ = String::from_utf8_lossy(bytes).parse::<RecoveryKey>();
     let _ = String::from_utf8_lossy(bytes).parse::<Anchor>();
     one_form::<RecoveryKey>(bytes);
-    one_form::<CertificateSubject>(bytes);
-    let _ = Certificate::from_text(&String::from_utf8_lossy(bytes));
-    if let Some(certificate) = one_form::<Certificate>(bytes) {
-        assert_eq!(
-            Certificate::from_text(&certificate.to_text()).as_ref(),
-            Some(&certificate)
-        );
-        let owner = certificate.signer();
-        let _ = OverlayId { network, owner }.verify(certificate);
+    if let Some(entry) = one_form::<NameEntry>(bytes) {
+        assert!(!entry.clone().absorb(&entry));
     }
     if let Some(charter) = one_form::<Charter>(bytes) {
         let text = charter.to_text();

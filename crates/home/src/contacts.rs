@@ -16,7 +16,7 @@ pub enum Accept {
     /// Every account's.
     #[default]
     Anyone,
-    /// Only those of accounts that have a name in the contact list.
+    /// Only those of contacts, of this node's inviter, and of the members that it invited with a name or tags.
     Contacts,
 }
 

@@ -1,6 +1,6 @@
 //! The host's outputs, sorted by who carries them out.
 
-use overlane_core::overlay::{Certificate, Charter, SignedNames, SignedRoster};
+use overlane_core::overlay::{Charter, SignedNames, SignedRoster};
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Did};
 use overlane_peer::{
@@ -26,8 +26,6 @@ pub enum Output {
     DailyKeys(Zeroizing<Vec<u8>>),
     /// For the application.
     Notice(Notice),
-    /// A neighbour's unverified certificate for this node. A driver that drops it gets it again when it next dials.
-    Certificate(Did, Box<Certificate>),
     /// A neighbour's unverified page of published names.
     Names(Box<SignedNames>),
 }
@@ -112,8 +110,6 @@ impl Host {
             Some(Output::Notice(Notice::Roster(from, Box::new(roster))))
         } else if let Some(account) = peer.poll_seen() {
             Some(Output::Notice(Notice::Seen(account)))
-        } else if let Some((from, certificate)) = peer.poll_certificate() {
-            Some(Output::Certificate(from, certificate))
         } else if let Some(page) = peer.poll_names() {
             Some(Output::Names(Box::new(page)))
         } else {

@@ -3,7 +3,7 @@
 //! A credential is one more attribute of the session description, so the description's signature
 //! covers it on every signalling path. Nodes of an open network ignore the attribute.
 
-use overlane_core::overlay::{Certificate, Charter, Credential};
+use overlane_core::overlay::{Charter, Credential};
 
 /// Precedes [`Credential::to_text`].
 const ATTRIBUTE: &str = "a=x-overlane-member:";
@@ -13,9 +13,6 @@ const CHARTER_ATTRIBUTE: &str = "a=x-overlane-charter:";
 
 /// Precedes [`Credential::name_to_text`].
 const NAME_ATTRIBUTE: &str = "a=x-overlane-name:";
-
-/// Precedes [`Certificate::to_text`].
-const CERTIFICATE_ATTRIBUTE: &str = "a=x-overlane-certificate:";
 
 /// Appends `credential` to a description.
 pub fn attach(sdp: String, credential: Option<Credential>) -> String {
@@ -28,9 +25,6 @@ pub fn attach(sdp: String, credential: Option<Credential>) -> String {
         credential.to_text()
     );
     sdp.extend((credential.name_to_text()).map(|name| format!("{NAME_ATTRIBUTE}{name}\r\n")));
-    if let Some(certificate) = &credential.certificate {
-        sdp.extend([CERTIFICATE_ATTRIBUTE, &certificate.to_text(), "\r\n"]);
-    }
     format!(
         "{sdp}{CHARTER_ATTRIBUTE}{}\r\n",
         credential.charter.to_text()
@@ -45,9 +39,6 @@ pub fn extract(sdp: &str) -> Option<Credential> {
         .and_then(Charter::from_text)
         .unwrap_or_default();
     credential.name = value(NAME_ATTRIBUTE).and_then(Credential::name_from_text);
-    credential.certificate = value(CERTIFICATE_ATTRIBUTE)
-        .and_then(Certificate::from_text)
-        .map(Box::new);
     Some(credential)
 }
 

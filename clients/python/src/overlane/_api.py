@@ -110,13 +110,7 @@ class Api:
         if not all(line.isprintable() for line in [*lines, url.path]):
             raise ValueError("the URL or the token has a control character")
         self._prefix, self._lines = url.path, "".join(f"{line}\r\n" for line in lines)
-        self._doubts: set[str] = set()
         self._pool = Pool(address)
-
-    def _warn_of_doubt(self, doubt: str | None) -> None:
-        if doubt and (doubt.endswith(" shadowing") or doubt not in self._doubts):
-            self._doubts.add(doubt)
-            log.warning("a recipient's name is in doubt (%s); `overlane --home DIR doctor` has the remedy", doubt)
 
     async def close(self) -> None:
         await self._pool.close()
@@ -193,7 +187,6 @@ class Api:
                     if response.status >= 300:
                         raise await refusal(response)
                     _check_protocol(response)
-                    self._warn_of_doubt(response.headers.get("overlane-name-doubt"))
                     if endless:
                         lift()
                     yield response

@@ -1,6 +1,6 @@
 //! What a node shows in an offer or answer to prove that it belongs to a private overlay.
 
-use super::{Certificate, Charter, Claim, VERSION, sign};
+use super::{Charter, Claim, VERSION, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::ids::Did;
 use crate::wire::cbor::record;
@@ -61,9 +61,6 @@ record! {
         pub charter: Charter [skip],
         /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
         pub name: Option<String> [skip],
-        /// The certificate of the node that dials: its present one in an offer, and a new one in an answer. An answer to
-        /// the owner or an administrator has the sender's own instead. It is encoded separately too.
-        pub certificate: Option<Box<Certificate>> [skip],
     }
 }
 
@@ -77,7 +74,6 @@ impl Credential {
             grant: None,
             name: None,
             charter: Charter::default(),
-            certificate: None,
         }
     }
 

@@ -140,9 +140,11 @@ impl<'a> Decode<'a> for Invitation {
     }
 }
 
-/// Names an invitation without revealing it: the first 8 bytes of its public key, in hexadecimal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct InvitationId(pub(super) u64);
+record! {
+    /// Names an invitation without revealing it: the first 8 bytes of its public key, in hexadecimal.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct InvitationId(u64);
+}
 
 impl InvitationId {
     /// The name of the invitation with this public key.

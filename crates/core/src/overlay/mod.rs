@@ -9,22 +9,22 @@
 //!
 //! A [`Charter`] shares this power with administrators, or moves it to a new owner.
 
-mod certificate;
 mod charter;
 mod credential;
+mod entry;
 mod invitation;
 mod names;
 mod roster;
 
-pub use certificate::{Certificate, CertificateSubject, ContactChanges, WithdrawnTag};
 pub use charter::{
     ADMINS_MAX, APPOINTMENTS_MAX, Anchor, Appointments, Charter, NotARecoveryKey, RecoveryKey,
     Succession,
 };
 pub use credential::{Credential, Pass, PassSubject};
+pub use entry::{Enrolment, NameEntry, TAGS_MAX};
 pub use invitation::{Claim, Invitation, InvitationId};
 pub use names::{
-    NAME_PAGE_ENTRIES_MAX, NAME_PAGES_MAX, NameEntry, NamePage, NamePageId, NamePageList,
+    NAME_PAGE_BYTES_MAX, NAME_PAGE_ENTRIES_MAX, NAME_PAGES_MAX, NamePage, NamePageId, NamePageList,
     SignedNames,
 };
 pub use roster::{

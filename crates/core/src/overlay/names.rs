@@ -1,7 +1,6 @@
-//! The names that an overlay's owner publishes for its members.
+//! The signed pages of a team's directory.
 
-use super::credential::NAME_MAX_BYTES;
-use super::{VERSION, sign};
+use super::{NameEntry, VERSION, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::ids::Did;
 use crate::wire::bounds::DATA_MAX_BYTES;
@@ -10,58 +9,17 @@ use crate::wire::cbor::record;
 /// The most entries of a [`NamePage`].
 pub const NAME_PAGE_ENTRIES_MAX: usize = 64;
 
-/// The most pages that a node keeps, offers or requests.
-pub const NAME_PAGES_MAX: usize = 128;
+/// The most bytes that a signer puts into the entries of one page.
+pub const NAME_PAGE_BYTES_MAX: usize = 32 * 1_024;
 
-const KEY_MAX_BYTES: usize = 64;
+/// The most pages that a node keeps, offers or requests. Each confined member has a page of its own.
+pub const NAME_PAGES_MAX: usize = 2 * super::ROSTER_ENTRIES_MAX;
 
-const _: () =
-    assert!(NAME_PAGE_ENTRIES_MAX * (NAME_MAX_BYTES + KEY_MAX_BYTES + 64) + 1_024 < DATA_MAX_BYTES);
-const _: () = assert!(4 * super::ROSTER_ENTRIES_MAX < NAME_PAGES_MAX * NAME_PAGE_ENTRIES_MAX);
+const _: () = assert!(NAME_PAGE_BYTES_MAX + 1_024 < DATA_MAX_BYTES);
+const _: () = assert!(NAME_PAGES_MAX * (size_of::<NamePageId>() + 1) + 1_024 < DATA_MAX_BYTES);
 
 /// The start of the hash of an encoded [`NamePage`].
 pub type NamePageId = [u8; 16];
-
-record! {
-    /// `[account, name, shape, changed_ms, since_ms, key]`.
-    #[derive(Debug, Clone, PartialEq, Eq)]
-    #[non_exhaustive]
-    pub struct NameEntry {
-        /// The member.
-        pub account: Did,
-        /// Its name, as unchecked text; empty if it has none.
-        pub name: String,
-        /// A hash that names share if they look alike. The owner computes it, so that readers need no Unicode tables.
-        pub shape: u64,
-        /// When the operator chose the name, in milliseconds of Unix time; 0 for the name that the member joined with.
-        pub changed_ms: u64,
-        /// When the owner first published this name for this member.
-        pub since_ms: u64,
-        /// The member's encoded public key, unchecked; empty if the owner lacks it.
-        pub key: Vec<u8>,
-    }
-    check(|entry| entry.name.len() <= NAME_MAX_BYTES && entry.key.len() <= KEY_MAX_BYTES)
-    else "name entry: too long"
-}
-
-impl NameEntry {
-    /// The member's tags. An entry of this format has none.
-    pub fn tags(&self) -> impl Iterator<Item = &str> {
-        std::iter::empty()
-    }
-
-    /// An entry without a name or a key.
-    pub fn new(account: Did) -> Self {
-        Self {
-            account,
-            name: String::new(),
-            shape: 0,
-            changed_ms: 0,
-            since_ms: 0,
-            key: Vec::new(),
-        }
-    }
-}
 
 record! {
     /// `[1, founder, serial, entries]`: the entries of some members.
@@ -70,18 +28,18 @@ record! {
     pub struct NamePage: [VERSION else "version" at 1] {
         /// The overlay's founder.
         pub founder: Did,
-        /// It exceeds that of every page which the signer had.
+        /// When it was signed, in milliseconds of Unix time. It exceeds that of the signer's earlier pages.
         pub serial: u64,
         /// At most [`NAME_PAGE_ENTRIES_MAX`] entries.
         pub entries: Vec<NameEntry> [max NAME_PAGE_ENTRIES_MAX],
     }
 }
 
-/// A page with the owner's signature.
+/// A page with the signature of the owner or an administrator.
 pub type SignedNames = Statement<NamePage>;
 
 impl NamePage {
-    /// Signs a page as the overlay's owner.
+    /// Signs a page.
     ///
     /// # Errors
     /// The signer's delegation does not verify.
@@ -89,7 +47,7 @@ impl NamePage {
         founder: Did,
         serial: u64,
         entries: Vec<NameEntry>,
-        owner: &Signer,
+        signer: &Signer,
     ) -> Result<Verified<SignedNames>, StatementError> {
         sign(
             Self {
@@ -97,7 +55,7 @@ impl NamePage {
                 serial,
                 entries,
             },
-            owner,
+            signer,
         )
     }
 }
@@ -111,7 +69,7 @@ impl Subject for NamePage {
 }
 
 record! {
-    /// `[round, ids]`: the pages that a node offers, or those of them that its neighbour requests.
+    /// `[round, ids, is_confined]`: the pages that a node offers, or those of them that its neighbour requests.
     #[derive(Debug, Clone, PartialEq, Eq)]
     #[non_exhaustive]
     pub struct NamePageList {
@@ -119,12 +77,18 @@ record! {
         pub round: u64,
         /// At most [`NAME_PAGES_MAX`] pages.
         pub ids: Vec<NamePageId> [max NAME_PAGES_MAX],
+        /// In a request: whether its sender is confined, and is to be offered only the pages for such a member.
+        pub is_confined: bool,
     }
 }
 
 impl NamePageList {
     /// The list of these pages.
     pub fn new(round: u64, ids: Vec<NamePageId>) -> Self {
-        Self { round, ids }
+        Self {
+            round,
+            ids,
+            is_confined: false,
+        }
     }
 }

@@ -226,8 +226,6 @@ pub enum RosterMessage {
     Amendment(Box<SignedRoster>),
     /// Kind 3: the sender's charter, unverified.
     Charter(Box<Charter>),
-    /// Kind 4: a new certificate for the receiver, unverified.
-    Certificate(Box<super::Certificate>),
     /// Kind 5: the pages of names that the sender has.
     NameOffer(super::NamePageList),
     /// Kind 6: those of the offered pages that the sender wants.
@@ -244,7 +242,6 @@ impl Encode for RosterMessage {
             Self::Roster(roster) => writer.uint(1).value(&**roster),
             Self::Amendment(roster) => writer.uint(2).value(&**roster),
             Self::Charter(charter) => writer.uint(3).value(&**charter),
-            Self::Certificate(certificate) => writer.uint(4).value(&**certificate),
             Self::NameOffer(pages) => writer.uint(5).value(pages),
             Self::NameRequest(pages) => writer.uint(6).value(pages),
             Self::Names(page) => writer.uint(7).value(&**page),
@@ -261,7 +258,6 @@ impl<'a> Decode<'a> for RosterMessage {
             1 => Ok(Self::Roster(Box::new(reader.value()?))),
             2 => Ok(Self::Amendment(Box::new(reader.value()?))),
             3 => Ok(Self::Charter(Box::new(reader.value()?))),
-            4 => Ok(Self::Certificate(Box::new(reader.value()?))),
             5 => reader.value().map(Self::NameOffer),
             6 => reader.value().map(Self::NameRequest),
             7 => Ok(Self::Names(Box::new(reader.value()?))),

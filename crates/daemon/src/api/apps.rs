@@ -180,7 +180,6 @@ pub(super) async fn add_app(daemon: Shared, mut request: AddAppRequest) -> Answe
     let apps = daemon.node.apps();
     let resolve = |peer: &str| {
         daemon.node.contacts().list().refuse_published(peer)?;
-        super::name_doubts::note_shadowing(&daemon.node.contacts().list(), peer);
         Ok::<_, ApiError>(daemon.node.resolve(peer)?.did)
     };
     request.apply(&apps, resolve).await

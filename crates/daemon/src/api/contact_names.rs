@@ -42,7 +42,7 @@ pub(super) const FIELDS: &[&str] = &[
 /// A larger response is forwarded unchanged.
 const ANNOTATED_MAX_BYTES: usize = 8 << 20;
 
-/// Adds `FIELD_name` beside each contact's DID, a map `FIELD_names` beside each list with one, and
+/// Adds `FIELD_name` beside the DID of each contact or named member, a map `FIELD_names` beside each list with one, and
 /// `"hidden": true` to each post of a refused author. Published names go into `FIELD_published_name` and
 /// `FIELD_published_names`. Returns the accounts that it named.
 #[doc(hidden)]
@@ -69,7 +69,7 @@ fn visit(value: &mut Value, contacts: &ContactList, named: &mut Vec<Did>) {
                 let did = did_in(value)?;
                 let name = match is_published {
                     true => contacts.published_name(did)?,
-                    false => contacts.name(did)?.to_owned(),
+                    false => contacts.display_name(did)?,
                 };
                 named.push(did);
                 Some((did.to_string(), Value::from(name)))

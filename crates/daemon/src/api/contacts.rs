@@ -27,7 +27,7 @@ pub struct ContactsReport {
     pub accept: String,
     /// Named and blocked accounts, ordered by name.
     pub contacts: Vec<ContactReport>,
-    /// The usable names that the overlay's owner has published, by DID. Their accounts are not contacts.
+    /// The usable names in the team's directory, by DID. Their accounts are not contacts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub published: BTreeMap<String, String>,
 }
@@ -82,7 +82,7 @@ pub struct AddContactRequest {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TicketContactRequest {
-    /// A ticket to an open network. `POST /v1/overlay/join` saves the name in an invitation.
+    /// A ticket to an open network.
     pub ticket: String,
 }
 
@@ -127,11 +127,11 @@ impl ContactEdit<'_> {
     ) -> Result<Identifier, ContactError> {
         // Only the contact can be meant, and removing it ends the conflict.
         if matches!(self, Self::Remove)
-            && let Err(ContactError::NameMoved { from, .. }) = list.refuse_conflict(peer)
+            && let Err(ContactError::NameMoved { from, .. }) = list.resolve(peer, [])
+            && list.get(from).is_some()
         {
             return Ok(from.into());
         }
-        super::name_doubts::note_shadowing(list, peer);
         list.resolve(peer, known)
     }
 

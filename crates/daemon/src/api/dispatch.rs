@@ -26,7 +26,7 @@ use super::operations::ROUTES;
 use super::route::{BodyKind, Callers, Route};
 use super::send_buffer::Shrink;
 use super::state::Shared;
-use super::{body, contact_names, gate, name_doubts, protocol, ready};
+use super::{body, contact_names, gate, protocol, ready};
 
 /// A request for an unknown path passes the same checks as any other.
 const UNKNOWN: Route = Route::new(&Method::GET, "", false, |_, _| Err(ApiError::NoSuchRequest));
@@ -135,7 +135,7 @@ pub(super) async fn checked(daemon: Shared, route: Route, mut request: Request) 
         }
     };
     let deadline = ready::deadline(&request, &daemon.delays);
-    let running = name_doubts::report(run(Arc::clone(&daemon), route, request));
+    let running = run(Arc::clone(&daemon), route, request);
     let mut response = ready::report(deadline, running).await;
     if !route.is_verbatim {
         response = contact_names::add_names(&daemon, response).await;

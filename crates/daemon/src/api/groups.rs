@@ -325,7 +325,7 @@ pub(super) async fn remove(
     asked: RemoveGroupRequest,
 ) -> Answer<GroupRemovalReport> {
     let group = named(&daemon.node, &asked.group).await?;
-    let account = daemon.resolve_for_removal(&asked.account).await?;
+    let account = daemon.resolve(&asked.account).await?;
     let view = group.remove(account).await?;
     let unshared = group.status().await?.unshared;
     Ok(GroupRemovalReport {

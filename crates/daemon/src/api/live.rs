@@ -213,7 +213,6 @@ pub(super) async fn send_live(
         live.send(to, body)?;
         None
     };
-    super::name_doubts::note(daemon.node.contacts().list().doubt_about(to));
     Ok(LiveAccepted { reached })
 }
 

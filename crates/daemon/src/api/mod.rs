@@ -42,7 +42,6 @@ mod live;
 mod member_names;
 mod metrics;
 mod mode;
-mod name_doubts;
 mod names;
 mod objects;
 mod openapi;
@@ -134,7 +133,10 @@ pub use inbox::{
 pub use join_status::{AwaitJoinRequest, JoinStatusReport};
 pub use json::to_json;
 pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport, StuckRoomReport};
-pub use member_names::{AcceptNameRequest, ReadyReport, RenameMemberRequest};
+pub use member_names::{
+    AcceptNameRequest, ImportReport, MemberTagsRequest, ReadyReport, RenameMemberRequest,
+    ReplaceMemberRequest, ReplacementReport,
+};
 pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page};
 pub use mode::{ModeName, ModeReport};
@@ -168,7 +170,7 @@ pub use state::admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, 
 pub use state::live_activity::LiveActivityReport;
 pub use state::{OpenedStore, Renewal};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
-pub use tickets::{AdoptInvitationRequest, AdoptionReport, ExtendInvitationRequest};
+pub use tickets::ExtendInvitationRequest;
 pub use types::{
     AdmittedMessage, ArrivedReport, AttemptReport, BackupReport, BackupRequest, BoundReport,
     BoundsReport, BucketReport, Cause, DelegateeReport, DestinationRequest, DistributionReport,

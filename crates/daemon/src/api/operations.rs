@@ -474,12 +474,32 @@ declare_operations! {
     AWAIT_JOIN: POST "/v1/overlay/await-join"
         => join_status::await_join(Json<AwaitJoinRequest>) -> Json<JoinStatusReport>;
 
-    /// Give a member a published name, as the owner.
+    /// Give a member a name in the team's directory, as the owner or an administrator.
     #[openapi(reply("The overlay after the change"))]
     RENAME_MEMBER: POST "/v1/overlay/rename"
         => member_names::rename_member(Json<RenameMemberRequest>) -> Json<OverlayReport>;
 
-    /// Accept that a published name has moved to another account, so that it can be used again.
+    /// Give a member tags in the team's directory.
+    #[openapi(reply("The overlay after the change"))]
+    TAG_MEMBER: POST "/v1/overlay/tag"
+        => member_names::tag_member(Json<MemberTagsRequest>) -> Json<OverlayReport>;
+
+    /// Take tags from a member in the team's directory.
+    #[openapi(reply("The overlay after the change"))]
+    UNTAG_MEMBER: POST "/v1/overlay/untag"
+        => member_names::untag_member(Json<MemberTagsRequest>) -> Json<OverlayReport>;
+
+    /// Remove a member, and issue a ticket with its name, tags and confinement.
+    #[openapi(reply("The ticket, and what the old machine leaves behind"))]
+    REPLACE_MEMBER: POST "/v1/overlay/replace"
+        => member_names::replace_member(Json<ReplaceMemberRequest>) -> Json<ReplacementReport>;
+
+    /// Publish the names and tags that this node's contacts and older tickets have for members.
+    #[openapi(reply("The imported and the skipped members"))]
+    IMPORT_MEMBERS: POST "/v1/overlay/import"
+        => member_names::import_members() -> Json<ImportReport>;
+
+    /// Accept that a published name has moved to another account, and follow ordered moves from now on.
     #[openapi(reply("The overlay after the change"))]
     ACCEPT_NAME: POST "/v1/overlay/accept-name"
         => member_names::accept_name(Json<AcceptNameRequest>) -> Json<OverlayReport>;
@@ -489,15 +509,10 @@ declare_operations! {
     AWAIT_READY: GET "/v1/overlay/ready"
         => member_names::await_ready(Query<member_names::ReadyParams>) -> Json<ReadyReport>;
 
-    /// Extend an invitation, or reopen one that has expired or that a restore has closed. Its ticket stays the same.
+    /// Extend an invitation, or reopen one that has expired or is closed. Its ticket stays the same.
     #[openapi(reply("The overlay after the change"))]
     EXTEND_INVITATION: POST "/v1/overlay/extend"
         => tickets::extend_invitation(Json<ExtendInvitationRequest>) -> Json<OverlayReport>;
-
-    /// Name and tag the members of a former owner's shared ticket, now and as they return. This admits nobody.
-    #[openapi(reply("The ticket is adopted"))]
-    ADOPT_INVITATION: POST "/v1/overlay/adopt"
-        => tickets::adopt_invitation(Json<AdoptInvitationRequest>) -> Json<AdoptionReport>;
 
     /// Make a member an administrator, who can invite and remove members.
     #[openapi(reply("The overlay after the change"))]

@@ -49,8 +49,8 @@ pub struct OverlayReport {
     pub confined: bool,
     /// The nodes whose latest attempt to link this node refused. Only `GET /v1/overlay` lists them.
     pub refused: Vec<RefusedNodeReport>,
-    /// Whether this node publishes its members' names; null unless it runs.
-    pub publishes_names: Option<bool>,
+    /// Whether the node is running. The command line also reports on a stopped one.
+    pub running: bool,
     /// The member's uncollected mail. Only the responses to a removal, a recovery and a readmission have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside_mail: Option<SetAsideMailReport>,
@@ -75,18 +75,24 @@ pub struct SetAsideMailReport {
     pub partial: bool,
 }
 
-impl OverlayReport {
-    /// The response to a change that concerns this mail of `member`.
-    pub(super) fn with_mail(daemon: &Daemon, member: Did, mail: &SetAsideMail) -> Self {
-        let mut report = Self::of_running(daemon);
-        report.set_aside_mail = Some(SetAsideMailReport {
+impl SetAsideMailReport {
+    pub(super) fn of(member: Did, mail: &SetAsideMail) -> Self {
+        Self {
             from: member.to_string(),
             to: mail.recipients.iter().map(Did::to_string).collect(),
             mails: mail.mails,
             bytes: mail.bytes,
             expires_ms: mail.expires_ms,
             partial: mail.is_partial,
-        });
+        }
+    }
+}
+
+impl OverlayReport {
+    /// The response to a change that concerns this mail of `member`.
+    pub(super) fn with_mail(daemon: &Daemon, member: Did, mail: &SetAsideMail) -> Self {
+        let mut report = Self::of_running(daemon);
+        report.set_aside_mail = Some(SetAsideMailReport::of(member, mail));
         report
     }
 }
@@ -139,9 +145,9 @@ pub struct MemberReport {
     pub state: String,
     /// When it was admitted or removed, in milliseconds of Unix time.
     pub since_ms: u64,
-    /// Its contact name.
+    /// Its contact name, or else its published one.
     pub name: Option<String>,
-    /// The name that the owner has published for it, unless that has moved or is another contact's.
+    /// Its name in the directory, unless that is unusable or is another contact's.
     pub published_name: Option<String>,
     /// The published name that has moved to it from another account, until this node accepts that.
     pub moved_name: Option<String>,
@@ -151,15 +157,18 @@ pub struct MemberReport {
     pub answers: Option<bool>,
     /// The name that it gave itself when it last dialled this node.
     pub claimed_name: Option<String>,
-    /// Why its contact name may be wrong: it is only `claimed`, `contested` by another member, `disputed` by its
-    /// own certificate, or `shadowing` another account's published name.
-    pub name_doubt: Option<String>,
-    /// The id of the ticket that it proved when it last dialled this node.
+    /// The name that it shares with another member, and that leads to neither until one is renamed.
+    pub contested_name: Option<String>,
+    /// The id of the shared ticket that admitted it.
     pub ticket: Option<String>,
     /// For a removed member, the ids of this node's invitations with which it can join again under a new account.
     pub open_invitations: Vec<String>,
-    /// Its tags as a contact.
+    /// Its tags in the directory and as a contact.
     pub tags: Vec<String>,
+    /// Those that it has as a contact of this node.
+    pub local_tags: Vec<String>,
+    /// Whether it accepts messages only from the owner and the administrators.
+    pub confined: bool,
     /// Whether it has a direct link to this node, or is this node.
     pub linked: bool,
     /// Whether it is linked, was heard from in the last 10 seconds, or has answered a ping. It is null if this node
@@ -185,7 +194,7 @@ impl From<MemberStatus> for MemberReport {
             own: member.is_own,
             answers: member.answers,
             claimed_name: member.claimed_name,
-            name_doubt: member.name_doubt.map(str::to_owned),
+            contested_name: member.contested_name,
             ticket: member.ticket.map(|id| id.to_string()),
             open_invitations: member
                 .open_invitations
@@ -193,6 +202,8 @@ impl From<MemberStatus> for MemberReport {
                 .map(ToString::to_string)
                 .collect(),
             tags: member.tags,
+            local_tags: member.local_tags,
+            confined: member.is_confined,
             linked: member.is_linked,
             online: member.is_online,
             last_seen_ms: member.last_seen_ms,
@@ -213,7 +224,7 @@ fn state_of(is_removed: bool) -> String {
 pub struct InvitationReport {
     /// Its id.
     pub id: String,
-    /// `open`, `used` or `expired`. One that a restore has closed counts as expired at time 0.
+    /// `open`, `used` or `expired`. One that a restore or a removal has closed counts as expired at time 0.
     pub state: String,
     /// Why a shared one with uses left needs attention: `expiring`, `expired` or `closed`.
     pub warning: Option<String>,
@@ -247,7 +258,7 @@ pub struct InviteRequest {
     pub uses: Option<u32>,
     /// Where the invited node reaches this one; those of `GET /v1/urls` by default. Others are advertised.
     pub urls: Vec<String>,
-    /// The contact name for the first account that it admits, unless that name is taken by then.
+    /// The name in the directory for the first account that it admits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Whether it stays valid when an account that it admitted is removed; false by default.
@@ -257,7 +268,7 @@ pub struct InviteRequest {
     /// administrators; false by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confined: Option<bool>,
-    /// Up to 16 tags for every account that it admits, which becomes a contact of this node.
+    /// Up to 16 tags in the directory for every account that it admits.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
 }
@@ -293,7 +304,7 @@ pub struct JoinOverlayRequest {
 pub struct RemoveMemberRequest {
     /// Its DID or contact name.
     pub member: String,
-    /// Whether to keep the invitation that admitted it, if this node issued that.
+    /// Whether the invitation that admitted it stays valid for other accounts.
     #[serde(default)]
     pub keep_invitation: bool,
 }
@@ -345,7 +356,7 @@ impl OverlayReport {
             owner_status: None,
             confined: membership.is_some_and(Membership::is_confined),
             refused: Vec::new(),
-            publishes_names: None,
+            running: false,
             set_aside_mail: None,
         }
     }
@@ -359,8 +370,9 @@ impl OverlayReport {
         self.members = members.collect();
         for invitation in &mut self.invitations {
             if let Ok(id) = invitation.id.parse() {
-                invitation.tags = contacts.invitation_tags(id);
-                invitation.name = contacts.invitation_name(id).map(str::to_owned);
+                let local = contacts.local_terms(id);
+                invitation.tags.extend_from_slice(local.1);
+                invitation.name = invitation.name.take().or(local.0.map(str::to_owned));
             }
         }
         self
@@ -397,7 +409,7 @@ impl OverlayReport {
         });
         Self {
             mismatches: mismatches.collect(),
-            publishes_names: Some(daemon.node.members().publishes_names()),
+            running: true,
             excluded: daemon.node.members().exclusion().is_some(),
             refusal: refusal.map(|(error, message)| Cause { error, message }),
             ..report.detailed(members, &daemon.node.contacts().list())
@@ -421,8 +433,10 @@ impl InvitationReport {
             uses: invitation.uses,
             shared: invitation.is_shared,
             confined: invitation.is_confining,
-            name: None,
-            tags: Vec::new(),
+            name: (invitation.name.as_ref())
+                .filter(|_| invitation.admitted.is_empty())
+                .map(|name| name.as_str().to_owned()),
+            tags: invitation.tags.clone(),
             admitted: invitation
                 .admitted
                 .iter()
@@ -498,7 +512,7 @@ pub(super) async fn remove_member(
     daemon: Shared,
     request: RemoveMemberRequest,
 ) -> Answer<OverlayReport> {
-    let member = daemon.resolve_for_removal(&request.member).await?;
+    let member = daemon.resolve(&request.member).await?;
     let node = &daemon.node;
     match request.keep_invitation {
         true => {

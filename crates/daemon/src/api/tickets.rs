@@ -26,28 +26,6 @@ pub struct ExtendInvitationRequest {
     pub uses: Option<u32>,
 }
 
-/// A shared ticket that this node has no record of.
-#[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct AdoptInvitationRequest {
-    /// Its id.
-    pub id: String,
-    /// The tags for its members.
-    #[serde(default)]
-    pub tags: Vec<String>,
-}
-
-/// An adopted ticket.
-#[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
-pub struct AdoptionReport {
-    /// Its id.
-    pub id: String,
-    /// How many of its members have returned so far.
-    pub members: usize,
-}
-
 pub(super) fn parse_id(id: &str) -> Result<InvitationId, ApiError> {
     id.parse()
         .map_err(|_| bad_request("an invitation's id has 16 hexadecimal digits"))
@@ -79,20 +57,4 @@ pub(super) async fn extend_invitation(
         .extend_invitation(id, lifetime, request.uses)
         .await?;
     Ok(OverlayReport::of_running(&daemon))
-}
-
-pub(super) async fn adopt_invitation(
-    daemon: Shared,
-    request: AdoptInvitationRequest,
-) -> Answer<AdoptionReport> {
-    let id = parse_id(&request.id)?;
-    let members = daemon
-        .node
-        .members()
-        .adopt_invitation(id, &request.tags)
-        .await?;
-    Ok(AdoptionReport {
-        id: id.to_string(),
-        members,
-    })
 }

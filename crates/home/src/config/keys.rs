@@ -348,11 +348,6 @@ settings! {
         is_recordable = false
         => overlay_owner: Option<Did> = None;
 
-    /// Whether the owner of a private overlay publishes its contact names for the members, so that they know
-    /// each other by name. `overlane start --team` sets it. Turning it off withdraws no name.
-    OverlayNames = "overlay.names", BOOLEAN
-        => publishes_names: bool = false;
-
     /// Messages per second that a directly linked peer may send in each traffic class except control; 0 for no
     /// limit. A faster sender is slowed down.
     QuotaDirectMessages = "quota.direct_messages_per_s", Number(0, u32::MAX as u64), unit = "messages/s"

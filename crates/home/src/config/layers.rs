@@ -32,7 +32,11 @@ const NON_KEY_VARIABLES: &[&str] = &[
 ];
 
 /// The keys that stored files may still set, and that have no effect.
-const RETIRED_KEYS: [&str; 2] = ["compatibility", "limits.key_tables_max_bytes"];
+const RETIRED_KEYS: [&str; 3] = [
+    "compatibility",
+    "limits.key_tables_max_bytes",
+    "overlay.names",
+];
 
 /// The variables that decide whether an enrolling node is private.
 const ENROLMENT_VARIABLES: [&str; 3] = [

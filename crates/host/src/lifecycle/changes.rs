@@ -19,7 +19,7 @@ const RETRY_MS: u64 = 30_000;
 /// Identifies all that a node has signed of its overlay's membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SharedMark {
-    /// A hash of its roster and, for the owner, of the charter and the names.
+    /// A hash of its roster, its pages of the directory and, for the owner, the charter.
     pub digest: [u8; 32],
     /// The date of its roster's latest entry, in Unix milliseconds.
     pub latest_ms: u64,
@@ -129,9 +129,9 @@ fn mark_of(membership: &Membership) -> Option<SharedMark> {
     }
     if membership.is_owner() {
         signed.value(membership.charter());
-        for entry in membership.names().entries() {
-            signed.value(entry);
-        }
+    }
+    for id in membership.names().pages_of(membership.account()) {
+        signed.value(&id);
     }
     Some(SharedMark {
         digest: *blake3::hash(signed.as_bytes()).as_bytes(),

@@ -216,14 +216,9 @@ impl Host {
     }
 }
 
-/// Whether another node decides what this one's names mean.
-pub fn follows_names(membership: &Membership) -> bool {
-    !membership.is_owner() && !membership.is_confined()
-}
-
 /// Whether a member was admitted so recently that its name may still be in flight.
 fn expects_names(membership: &Membership, wall_ms: u64) -> bool {
-    follows_names(membership)
+    membership.follows_names()
         && !membership.names().is_empty()
         && wall_ms.abs_diff(membership.roster().latest_ms()) < NAME_SPREAD_MS
 }

@@ -5,7 +5,7 @@
 use overlane_peer::Now;
 use overlane_peer::membership::Membership;
 
-use super::{NAME_WAIT_MS, Readiness, Wait, expects_names, follows_names};
+use super::{NAME_WAIT_MS, Readiness, Wait, expects_names};
 use crate::Host;
 
 /// Waits for the news in flight that could change which account a name leads to.
@@ -29,12 +29,12 @@ impl NameWait {
 
     /// Whether any name could have to wait now.
     pub fn may_be_needed(membership: &Membership, readiness: Readiness, wall_ms: u64) -> bool {
-        follows_names(membership) && (!readiness.is_ready || expects_names(membership, wall_ms))
+        membership.follows_names() && (!readiness.is_ready || expects_names(membership, wall_ms))
     }
 
     /// Whether it would wait at all, so that a send needs a place in the [line](super::SendLine).
     pub fn is_needed(&self, membership: &Membership, readiness: Readiness, wall_ms: u64) -> bool {
-        follows_names(membership)
+        membership.follows_names()
             && (!readiness.is_ready || self.may_be_spreading(membership, readiness, wall_ms))
     }
 
@@ -59,7 +59,7 @@ impl Wait for NameWait {
         let Some(membership) = host
             .peer()
             .membership()
-            .filter(|current| follows_names(current))
+            .filter(|current| current.follows_names())
         else {
             return Some(());
         };

@@ -23,7 +23,7 @@ struct Initialised {
 
 /// Creates an account and a configuration.
 pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Failure> {
-    let is_private = init.private || init.team;
+    let is_private = init.team;
     if init.if_missing && home.is_initialised()? {
         if is_private && members::report(home)?.owner.is_none() {
             let failure = Failure::from(MembershipError::NotPrivate);
@@ -31,9 +31,7 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
         }
         if is_private && members::report(home)?.role == "owner" {
             home.keep_private()?;
-            if init.team {
-                home.save_team_settings(&Sources::of_process())?;
-            }
+            home.save_team_settings(&Sources::of_process())?;
         }
         return id(home, output);
     }
@@ -67,11 +65,9 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
     };
     if is_private {
         home.make_private(&home.settings(&Sources::of_process())?)?;
+        home.save_team_settings(&Sources::of_process())?;
     } else {
         save_open(home, init.open)?;
-    }
-    if init.team {
-        home.save_team_settings(&Sources::of_process())?;
     }
     // Report the effective configuration, as the next command will read it.
     let config = config::config(home)?;

@@ -129,7 +129,9 @@ impl Joined {
             Some(answer) => answer.changed,
             None => peers::add_without_daemon(home, &url)?,
         };
-        save_name(home, &ticket.node, running, output);
+        if ticket.invitation.is_none() {
+            save_name(home, &ticket.node, running, output);
+        }
         Ok(Self {
             did: ticket.node.did.to_string(),
             urls: url.split(',').map(str::to_owned).collect(),
@@ -195,7 +197,7 @@ impl Joined {
     }
 }
 
-/// Makes the name in a ticket a contact. A failure is only a warning, because the link needs no name.
+/// Makes the name in an open node's ticket a contact. A failure is only a warning, because the link needs no name.
 pub(super) fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Output) {
     let Some(name) = ticket_name(ticket) else {
         return;
@@ -215,12 +217,6 @@ pub(super) fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Ou
         }
         let list = names::load(home)?.list();
         if list.get(ticket.did).is_some() {
-            return Ok(());
-        }
-        if list.passes_to_owner(&name) {
-            notice(format_args!(
-                "note: {name} names the former owner until this node links to a new owner of that name"
-            ));
             return Ok(());
         }
         let message = format!("{name} already identifies another node");

@@ -1,5 +1,6 @@
 //! `member`: the members and administrators of a private overlay.
 
+mod directory;
 mod table;
 
 use std::collections::BTreeSet;
@@ -7,10 +8,9 @@ use std::collections::BTreeSet;
 use overlane_core::Fault;
 use overlane_daemon::api::checks::words::{list, size};
 use overlane_daemon::api::{
-    AcceptNameRequest, AdoptInvitationRequest, ExtendInvitationRequest, InvitationReport,
-    MemberReport, MemberRequest, OverlayReport, ReadmitRequest, RemoveMemberRequest,
-    RenameMemberRequest, RevokeInvitationRequest, SetAsideMailReport, counted, instant,
-    operations as op,
+    ExtendInvitationRequest, InvitationReport, MemberReport, MemberRequest, OverlayReport,
+    ReadmitRequest, RemoveMemberRequest, RenameMemberRequest, ReplaceMemberRequest,
+    RevokeInvitationRequest, SetAsideMailReport, counted, instant, operations as op,
 };
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{Invitation, MembershipError};
@@ -47,13 +47,30 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                     member: member.clone(),
                     name: name.clone(),
                 }),
-            )
-            .map_err(explain_refused_rename)?;
+            )?;
             output.answer(&report, |_| {
                 format!("published the name {}", name.trim().to_lowercase())
             })?;
         }
-        Member::Accept { name } => accept(home, name.trim(), output)?,
+        Member::Tag { member, tags } => directory::retag(home, member, tags, true, output)?,
+        Member::Untag { member, tags } => directory::retag(home, member, tags, false, output)?,
+        Member::Replace {
+            member,
+            keep_ticket,
+            url,
+            expires,
+        } => {
+            let asked = ReplaceMemberRequest {
+                member: member.clone(),
+                keep_invitation: *keep_ticket,
+                lifetime_ms: expires
+                    .map(|lifetime| lifetime.as_millis().try_into().unwrap_or(u64::MAX)),
+                urls: url.clone(),
+            };
+            directory::replace(home, &asked, output)?;
+        }
+        Member::Import => return directory::import(home, output),
+        Member::Accept { name } => directory::accept(home, name.as_deref(), output)?,
         Member::Remove { did, keep_ticket } => {
             let before = self::report(home).ok();
             let body = RemoveMemberRequest {
@@ -72,7 +89,6 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             }
             note_set_aside_mail(&report, did.trim(), output);
             stranded_notes(home, output).into_iter().for_each(notice);
-            explain_replacement(home, did.trim(), output);
         }
         Member::Readmit { did, discard_mail } => {
             let body = ReadmitRequest {
@@ -138,20 +154,6 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                         .iter()
                         .filter(|issued| issued.id == id)
                         .map(invitation_row),
-                )
-            })?;
-        }
-        Member::Adopt { id, tags } => {
-            let id = invitation_id(id)?;
-            let asked = AdoptInvitationRequest {
-                id: id.clone(),
-                tags: tags.clone(),
-            };
-            let report = request::send(home, op::ADOPT_INVITATION.with(&asked))?;
-            let members = counted(report.members, "member");
-            output.answer(&report, |_| {
-                format!(
-                    "adopted ticket {id} with {members} so far; the others follow when they link"
                 )
             })?;
         }
@@ -273,76 +275,14 @@ pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Fail
     Ok(report.detailed(home.members(&membership, &contacts), &contacts))
 }
 
-/// The node's own message is about the other changes that only the owner can make.
-fn explain_refused_rename(failure: Failure) -> Failure {
-    if failure.code() != "overlay/not_owner" {
-        return failure;
-    }
-    let message = "only the overlay's owner can rename a member";
-    Failure::new("overlay/not_owner", Fault::Usage, message).with_remedy(
-        "run the command on the owner's node, or give the member a local name with `contact add`",
-    )
-}
-
-fn accept(home: &Home, name: &str, output: &Output) -> Result<(), Failure> {
-    let moves = |report: &OverlayReport| {
-        let members = report.owner_status.iter().chain(&report.members);
-        members.filter(|member| member.moved_name.is_some()).count()
-    };
-    let before = report(home)?;
-    // Once the move is accepted, the node no longer knows which account had the name.
-    let stranded = stranded_notes(home, output);
-    let after = request::send(
-        home,
-        op::ACCEPT_NAME.with(&AcceptNameRequest {
-            name: name.to_owned(),
-        }),
-    )?;
-    output.answer(&after, |after| {
-        if moves(after) < moves(&before) {
-            format!("accepted the name {name}")
-        } else {
-            format!("the name {name} has no move to accept")
-        }
-    })?;
-    stranded.into_iter().for_each(notice);
-    // A contact that a person has added still wins.
-    if let Some(contacts) = names::current()
-        && let Ok(resolved) = contacts.resolve(name, [])
-        && let Some(team) = super::team::saved(home)
-        && team
-            .names()
-            .find(name)
-            .is_some_and(|held| held.account != resolved.did)
-    {
-        notice(format_args!(
-            "warning: {name} still leads to your contact of that name, which is another account; \
-             to use the published name: {} contact remove {name}",
-            output.overlane
-        ));
-    }
-    Ok(())
-}
-
-fn explain_replacement(home: &Home, name: &str, output: &Output) {
-    if output.is_terminal()
-        && let Some(team) = super::team::saved(home)
-        && team.is_owner()
-        && team.names().find(name).is_some()
-    {
-        notice(format_args!(
-            "for a new machine: `{} invite {name}`; after its join, colleagues run `member accept {name}`, and each \
-             group's owner `group invite GROUP {name} --history`",
-            output.overlane
-        ));
-    }
-}
-
 /// Says how much mail a removal sets aside. Its sender may have been told that it can leave.
 pub(super) fn note_set_aside_mail(report: &OverlayReport, member: &str, output: &Output) {
-    let Some(mail) = &report.set_aside_mail else {
-        return;
-    };
+    if let Some(mail) = &report.set_aside_mail {
+        note_set_aside(mail, member, output);
+    }
+}
+
+fn note_set_aside(mail: &SetAsideMailReport, member: &str, output: &Output) {
     note_mail(mail, member, "set aside");
     if let Some(expires_ms) = mail.expires_ms {
         notice(format_args!(
@@ -397,8 +337,16 @@ fn warn_of_tickets(before: &OverlayReport, after: &OverlayReport, overlane: &str
         ));
     }
     for issued in &before.invitations {
+        let is_closed =
+            (after.invitations.iter()).any(|kept| kept.id == issued.id && kept.expires_ms == 0);
+        if issued.state == "open" && is_closed {
+            notice(format_args!(
+                "note: this also closed its shared ticket, which gives tags; to reopen it: {overlane} member extend {} --expires 365d",
+                issued.id
+            ));
+        }
         let is_revoked = after.invitations.iter().all(|kept| kept.id != issued.id);
-        if issued.state == "open" && is_revoked {
+        if issued.state == "open" && is_revoked && is_theirs(issued) {
             notice(format_args!(
                 "note: this also revoked its ticket {}, which had uses left; other members stay, \
                  but newcomers need a new ticket: {overlane} invite",
@@ -408,8 +356,8 @@ fn warn_of_tickets(before: &OverlayReport, after: &OverlayReport, overlane: &str
     }
     if !is_repeat && !after.admins.is_empty() && !before.invitations.iter().any(is_theirs) {
         notice(
-            "note: if another node admitted it with a --shared ticket, it can join again with a new account \
-             until `member revoke` runs there",
+            "note: if another node admitted it with a --shared ticket, that node closes a ticket with tags once it learns of this; \
+             any other admits a new account until `member revoke` runs there",
         );
     }
 }
@@ -465,24 +413,12 @@ fn details(member: &MemberReport, report: &OverlayReport) -> String {
         Some(false) => "  no answer",
         _ => "",
     };
-    let is_unknown = |id: &&String| {
-        member.name.is_none()
-            && member.published_name.is_none()
-            && report.invitations.iter().all(|issued| issued.id != **id)
-    };
-    let ticket = member
-        .ticket
-        .as_ref()
-        .filter(is_unknown)
-        .map(|id| format!("  ticket {id}"))
-        .unwrap_or_default();
-    let doubt = member
-        .name_doubt
-        .as_ref()
-        .map(|doubt| format!("  name {doubt}"))
+    let confined = if member.confined { "  confined" } else { "" };
+    let contested = (member.contested_name.as_ref())
+        .map(|name| format!("  name {name} is contested; see `member rename`"))
         .unwrap_or_default();
     format!(
-        "  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}{ticket}{doubt}{moved}{note}"
+        "  {seen:width$}  version {version:6}  backlog {backlog}{tags}{confined}{claim}{contested}{moved}{note}"
     )
 }
 
@@ -503,7 +439,7 @@ fn invitation_id(text: &str) -> Result<String, Failure> {
 fn invitation_row(issued: &InvitationReport) -> String {
     let (id, used, uses) = (&issued.id, issued.admitted.len(), issued.uses);
     let (state, expiry) = match issued.expires_ms {
-        0 => ("closed", "closed by a restore".to_owned()),
+        0 => ("closed", "closed by a restore or a removal".to_owned()),
         at_ms => (
             issued.state.as_str(),
             format!("valid until {}", instant(at_ms)),

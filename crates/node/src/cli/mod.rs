@@ -35,7 +35,6 @@ mod members;
 mod memory;
 mod metrics;
 mod migrate;
-mod name_doubts;
 mod on_demand;
 mod output;
 mod overlay;
@@ -177,14 +176,6 @@ fn run(
     if !matches!(command, Command::Contact(_)) {
         output::names::use_home(&home);
     }
-    let settles_name = matches!(
-        command,
-        Command::Member(args::Member::Accept { .. })
-            | Command::Contact(args::Contact::Add { .. } | args::Contact::Remove { .. })
-    );
-    if !settles_name {
-        name_doubts::warn_of_shadowing(&home, &output);
-    }
     let secrets = git::secret_files(&command, &home);
     let ended = match command {
         Command::Init(init) => identity::init(&home, &init, &output),
@@ -214,10 +205,7 @@ fn run(
         Command::Join { ticket, open, wait } => join::join(&home, &ticket, open, wait, &output),
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),
-        Command::Request(args) => {
-            name_doubts::warn(Some(&args.peer), None, &output);
-            delivery::request(&home, &args, &output)
-        }
+        Command::Request(args) => delivery::request(&home, &args, &output),
         Command::Recv(args) if args.live => delivery::recv_live(&home, &args, &output),
         Command::Recv(args) => delivery::recv(&home, &args, &output),
         Command::Nack(args) => delivery::nack(&home, &args, &output),

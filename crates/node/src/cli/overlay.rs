@@ -171,25 +171,17 @@ fn warn_of_urls(invited: &Invited, peers: &[PeerReport], overlane: &str) {
 /// Warns if the account that uses the ticket will not get this name.
 fn check_guest_name(home: &Home, name: &str, is_private: bool, output: &Output) {
     let overlane = &output.overlane;
-    let team = super::team::saved(home);
-    // A team's owner refuses a published name that is in use, and takes one back from a removed member.
-    let is_managed = team
-        .as_ref()
-        .is_some_and(|team| team.is_owner() && team.names().find(name).is_some());
     if !is_private {
         notice(format_args!(
             "warning: only a private overlay learns who uses a ticket; name that node later: {overlane} contact add {name} DID"
         ));
-    } else if names::load(home).is_ok_and(|contacts| contacts.list().resolve(name, []).is_ok())
-        && !is_managed
+    } else if let Ok(contacts) = names::load(home).map(|contacts| contacts.list())
+        && let Ok(found) = contacts.resolve(name, [])
+        && contacts.name(found.did).is_some()
+        && contacts.published_name(found.did).is_none()
     {
         notice(format_args!(
-            "warning: {name} is already a contact, and no other account gets that name; to free it: {overlane} contact remove {name}"
-        ));
-    } else if team.is_some_and(|team| team.is_admin() && !team.is_owner()) {
-        notice(format_args!(
-            "note: only the owner publishes names; once {name} has joined, run this on the owner's node: \
-             overlane member rename DID {name}"
+            "warning: {name} is already a contact, which wins on this node; to free the name: {overlane} contact remove {name}"
         ));
     }
 }

@@ -29,7 +29,6 @@ pub(super) fn send(home: &Home, mut send: Send, output: &Output) -> Result<Done,
     warn_of_text_after_receipt(send.text.as_deref());
     check_file_is_no_folder(send.file.as_deref(), output)?;
     check_receipt_file(&send.receipt)?;
-    super::name_doubts::warn(send.did.as_deref(), send.tag.as_deref(), output);
     // A single message in the outbox reports this in its own status.
     if send.lines || send.live {
         warn_of_exclusion(home);

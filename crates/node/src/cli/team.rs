@@ -78,13 +78,15 @@ pub(super) fn check_name(home: &Home, output: &Output) {
     let wanted = configured_name(home).as_deref().map(folded_name);
     match (own_name(&team), wanted) {
         (Some(name), Some(wanted)) if name != wanted => notice(format_args!(
-            "note: the other members know this node as {name}, the name that the owner has published"
+            "note: the other members know this node as {name}, its name in the directory"
         )),
         (Some(_), _) => {}
         // A program that has asked for no name does not miss one.
         (None, None) if output.json => {}
         // Nobody else would use it yet.
         (None, None) if team.is_alone() => {}
+        // A confined device has no colleagues that would use it.
+        (None, _) if team.is_confined() => {}
         (None, wanted) => explain_missing_name(&team, wanted.as_deref(), output),
     }
 }
@@ -101,7 +103,7 @@ fn explain_missing_name(team: &Membership, wanted: Option<&str>, output: &Output
             format!("{name} reads as `self` or as the start of a DID")
         }
         _ if team.names().entry(team.account()).is_none() => {
-            "the owner has not published one yet".to_owned()
+            "the directory has no entry for this node yet".to_owned()
         }
         Some(name) => format!("{name} is reserved or looks like a present or former name"),
         None => "neither the ticket nor --name gave a free one".to_owned(),
@@ -114,10 +116,7 @@ fn explain_missing_name(team: &Membership, wanted: Option<&str>, output: &Output
     let rename = format!("  {program} member rename {}", team.account());
     notice("warning: you have no name in this team, so colleagues must use your DID");
     notice(format_args!("Cause: {cause}."));
-    if !team.is_owner() && team.admins().next().is_some() {
-        notice("An administrator's ticket never gives a name.");
-    }
-    notice("To get a name, have this run on the owner's node:");
+    notice("To get a name, have this run on the owner's or an administrator's node:");
     notice(format_args!("{rename} NAME"));
     let is_owners = |name: &&str| team.names().name(team.owner()) == Some(name);
     if let Some(name) = wanted.filter(|name| is_taken(name) && !is_owners(name)) {

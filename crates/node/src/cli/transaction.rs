@@ -61,7 +61,6 @@ pub(super) fn transaction(
     warn_of_plaintext(send);
     send.keep.as_deref().map(check_kept_file).transpose()?;
     check_receipt_file(&send.receipt)?;
-    super::name_doubts::warn(send.did.as_deref(), None, output);
     warn_of_exclusion(home);
     let receipt = match &send.signed {
         Some(file) => offer_again(home, file, send),

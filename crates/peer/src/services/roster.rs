@@ -9,9 +9,7 @@ use std::collections::VecDeque;
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
-use overlane_core::overlay::{
-    Certificate, Charter, NAME_PAGES_MAX, ROSTER_MARKER, RosterMessage, SignedNames, SignedRoster,
-};
+use overlane_core::overlay::{Charter, ROSTER_MARKER, RosterMessage, SignedNames, SignedRoster};
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_policy::membership::{Gate, Gossip, NameGossip, SIGNERS_MAX};
@@ -22,20 +20,18 @@ use crate::{Effect, Now, Peer};
 use progress::Arrivals;
 pub use progress::GossipProgress;
 
+/// The most unverified pages of names that wait for the driver. One that is dropped is offered again.
+const WAITING_PAGES_MAX: usize = 512;
+
 /// The peer's state for roster gossip. Each collection has at most one entry per link.
 #[derive(Debug, Default)]
 pub(super) struct RosterService {
     gossip: Gossip,
     /// The latest unverified charter of each neighbour.
     charters: OrderedMap<Did, Charter>,
-    /// The latest unverified certificate from each neighbour.
-    certificates: OrderedMap<Did, Box<Certificate>>,
-    /// The certificates that have yet to be sent to neighbours.
-    renewals: OrderedMap<Did, Box<Certificate>>,
     /// Each neighbour's latest unverified roster of up to [`SIGNERS_MAX`] signers, oldest first.
     received: OrderedMap<Did, VecDeque<SignedRoster>>,
     names: NameGossip,
-    /// Up to [`NAME_PAGES_MAX`] unverified pages of names. One that is dropped is offered again.
     pages: VecDeque<SignedNames>,
     arrivals: OrderedMap<Did, Arrivals>,
 }
@@ -45,19 +41,6 @@ impl Peer {
     /// Drain these before the rosters: a charter decides whose rosters count.
     pub fn poll_charter(&mut self) -> Option<(Did, Charter)> {
         self.services.roster.charters.pop_first()
-    }
-
-    /// A neighbour and the certificate that it has issued to this node.
-    #[doc(hidden)]
-    pub fn poll_certificate(&mut self) -> Option<(Did, Box<Certificate>)> {
-        self.services.roster.certificates.pop_first()
-    }
-
-    /// Sends a member its new certificate, if it has a link to this node.
-    #[doc(hidden)]
-    pub fn send_certificate(&mut self, to: Did, certificate: Box<Certificate>, now: Now) {
-        self.services.roster.renewals.insert(to, certificate);
-        self.settle(now);
     }
 
     /// A neighbour and its roster, for [`Membership::handle_roster`](crate::membership::Membership::handle_roster).
@@ -131,9 +114,6 @@ fn handle_message(cx: &mut Context<'_, RosterService>, from: Did, message: Roste
         RosterMessage::Charter(charter) if *charter != *membership.charter() => {
             state.charters.insert(from, *charter);
         }
-        RosterMessage::Certificate(certificate) if membership.may_certify(from) => {
-            state.certificates.insert(from, certificate);
-        }
         RosterMessage::Roster(roster) | RosterMessage::Amendment(roster) => {
             state.gossip.handle_roster(from, &roster);
             if membership.holds(&roster) {
@@ -151,7 +131,7 @@ fn handle_message(cx: &mut Context<'_, RosterService>, from: Did, message: Roste
                 .names
                 .handle_request(&membership, from, &request, now_ms)
         }
-        RosterMessage::Names(page) if state.pages.len() < NAME_PAGES_MAX => {
+        RosterMessage::Names(page) if state.pages.len() < WAITING_PAGES_MAX => {
             state.pages.push_back(*page)
         }
         _ => {}
@@ -203,25 +183,14 @@ impl Service for RosterService {
     }
 
     fn due_ms(&self) -> Option<u64> {
-        match self.renewals.is_empty() {
-            true => self
-                .gossip
-                .due_ms()
-                .into_iter()
-                .chain(self.names.due_ms())
-                .min(),
-            false => Some(0),
-        }
+        let due = self.gossip.due_ms().into_iter();
+        due.chain(self.names.due_ms()).min()
     }
 
     fn settle(cx: &mut Context<'_, Self>) -> bool {
         let now_ms = cx.now().steady_ms;
         if cx.view().due_ms().is_none_or(|it| it > now_ms) {
             return false;
-        }
-        if let Some((to, certificate)) = cx.state().renewals.pop_first() {
-            send(cx, to, &RosterMessage::Certificate(certificate));
-            return true;
         }
         let gate = cx.gate().clone();
         let state = cx.state();

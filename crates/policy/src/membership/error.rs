@@ -2,7 +2,7 @@
 
 use overlane_core::codes::SharedCode;
 use overlane_core::identity::StatementError;
-use overlane_core::overlay::{ADMINS_MAX, InvitationId, MEMBERS_MAX, NotARecoveryKey};
+use overlane_core::overlay::{ADMINS_MAX, InvitationId, MEMBERS_MAX, NotARecoveryKey, TAGS_MAX};
 use overlane_core::ring::NotATicket;
 use overlane_core::{Coded, Did, NetworkId};
 
@@ -80,11 +80,13 @@ pub enum MembershipError {
                 join TICKET`"]
     #[error("this node is not in a private overlay")]
     NotPrivate,
-    /// Only the owner and the administrators of a private overlay can invite, revoke and remove. Only the owner can
-    /// change administrators.
+    /// Only the owner and the administrators of a team can invite, revoke, remove and change its directory. Only the
+    /// owner can change administrators.
     #[code("overlay/not_owner", Usage)]
     #[remedy = "run the command on the owner's node; `{overlane} member list` shows the owner"]
-    #[error("only the overlay's owner, {0}, and its administrators can invite and remove members")]
+    #[error(
+        "only the overlay's owner, {0}, and its administrators can invite, change and remove members"
+    )]
     NotOwner(Did),
     /// An overlay cannot exist without its owner. The owner can leave only when it has removed every other member, and
     /// has confirmed any restore.
@@ -176,11 +178,9 @@ pub enum MembershipError {
     #[code(like = SharedCode::NodeClosed)]
     #[error("the node has shut down")]
     Stopped,
-    /// The change concerns administrators, the recovery key or published names, and this node is not the owner.
+    /// The change concerns administrators or the recovery key, and this node is not the owner.
     #[code(like = Self::NotOwner)]
-    #[error(
-        "only the overlay's owner, {0}, can change its administrators, recovery key and published names"
-    )]
+    #[error("only the overlay's owner, {0}, can change its administrators and recovery key")]
     OwnerOnly(Did),
     /// The account was never an administrator of this overlay.
     #[code("overlay/unknown_admin", Usage)]
@@ -192,7 +192,7 @@ pub enum MembershipError {
     #[remedy = "dismiss one with `{overlane} member dismiss DID`"]
     #[error("too many administrators (limit {ADMINS_MAX})")]
     TooManyAdmins,
-    /// An administrator's roster is full of changes that the owner has not signed yet. The change was not made.
+    /// An administrator's roster or the directory is full of changes that the owner has not signed yet. The change was not made.
     #[code("overlay/backlog", RefusedByBound)]
     #[remedy = "start the owner's node, or use another administrator"]
     #[error("this administrator has made too many changes while the owner was offline")]
@@ -231,4 +231,44 @@ pub enum MembershipError {
         "a server has not confirmed that it discards the mail of {0}, so that account stays removed"
     )]
     MailNotDiscarded(Did),
+    /// A member of the team has this name, or one that looks like it.
+    #[code("contact/name_in_use", Usage)]
+    #[remedy = "for a member's new machine, run `{overlane} member replace NAME`; for another node, choose another name, \
+                or first free it with `{overlane} member rename MEMBER NAME`"]
+    #[error("the name \"{name}\" is not available, because a member is called \"{used}\"")]
+    NameInUse {
+        /// The name.
+        name: String,
+        /// The member's name.
+        used: String,
+    },
+    /// An unused invitation of this node has this name, or one that looks like it.
+    #[code("overlay/name_promised", Usage)]
+    #[remedy = "use that ticket, choose another name, or first run `{overlane} member revoke ID`"]
+    #[error("the name \"{name}\" is not available, because the open invitation {id} has it")]
+    NamePromised {
+        /// The name.
+        name: String,
+        /// The invitation.
+        id: InvitationId,
+    },
+    /// A member's name cannot be `self`, or four or more hexadecimal digits.
+    ///
+    /// It would hide another identifier.
+    #[code("contact/unpublishable", Usage)]
+    #[remedy = "choose another name, or add a surname"]
+    #[error("\"{0}\" cannot be published, because it reads as `self` or as the start of a DID")]
+    Unpublishable(String),
+    /// A member, a contact or an invitation has at most 16 tags.
+    #[code("contact/too_many_tags", Usage)]
+    #[remedy = "use fewer tags, or remove some with `{overlane} member untag MEMBER TAG` or `{overlane} contact untag PEER \
+                TAG`"]
+    #[error("a member, a contact or an invitation may have at most {TAGS_MAX} tags")]
+    TooManyTags,
+    /// Only a member with a name of its own in the directory can be replaced.
+    #[code("overlay/unlisted", Usage)]
+    #[remedy = "publish this node's names and tags with `{overlane} member import`, or name the member with `{overlane} \
+                member rename MEMBER NAME`"]
+    #[error("{0} has no name in the team's directory, so there is none to hand on")]
+    Unlisted(Did),
 }

@@ -1,11 +1,11 @@
 //! The saved form of a [`Membership`]: a CBOR array, followed by its BLAKE3 hash.
 //!
-//! Version 5 is written. The earlier versions are read, because homes have stored them.
+//! Version 6 is written. The earlier versions are read, because homes have stored them.
 
 use overlane_core::overlay::{Charter, MEMBERS_MAX, OverlayId, Pass, PassSubject, SignedRoster};
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 
-use super::{INVITATIONS_MAX, Invitations, Membership, MembershipError, PublishedNames};
+use super::{INVITATIONS_MAX, IssuedInvitation, Membership, MembershipError, PublishedNames};
 
 /// The number of fields and the version.
 const HEAD_1: (usize, u64) = (9, 1);
@@ -16,11 +16,14 @@ const HEAD_2: (usize, u64) = (11, 2);
 /// Adds confinement.
 const HEAD_3: (usize, u64) = (12, 3);
 
-/// Adds the certificate, and restored invitations.
+/// Adds a certificate, which is no longer used, and restored invitations.
 const HEAD_4: (usize, u64) = (13, 4);
 
 /// Adds published names.
 const HEAD_5: (usize, u64) = (15, 5);
+
+/// Drops the certificate. Adds the names and tags of invitations, the inviter, and the former holders of names.
+const HEAD_6: (usize, u64) = (16, 6);
 
 impl Membership {
     /// The bytes to save. They hold no secret.
@@ -28,7 +31,7 @@ impl Membership {
         let vouched = self.vouched.iter();
         let vouched = vouched.map(|(&account, &since_ms)| PassSubject { account, since_ms });
         let (mut writer, overlay) = (Writer::new(), self.overlay());
-        writer.array(HEAD_5.0).uint(HEAD_5.1);
+        writer.array(HEAD_6.0).uint(HEAD_6.1);
         writer.value(&overlay.network).value(&overlay.owner);
         writer.value(&self.account).value(&self.pass);
         writer.value(&self.claim);
@@ -38,7 +41,7 @@ impl Membership {
             .list(self.invitations());
         writer.value(self.charter());
         writer.list(&Vec::from_iter(self.amendments().cloned()));
-        writer.boolean(self.is_confined).value(&self.certificate);
+        writer.boolean(self.is_confined);
         self.names.encode(&mut writer);
         let mut bytes = writer.into_bytes();
         bytes.extend(*blake3::hash(&bytes).as_bytes());
@@ -62,7 +65,7 @@ impl Membership {
 fn decode(body: &[u8]) -> Result<Membership, CborError> {
     let mut reader = Reader::new(body);
     let head = (reader.array()?, reader.uint()?);
-    if ![HEAD_1, HEAD_2, HEAD_3, HEAD_4, HEAD_5].contains(&head) {
+    if ![HEAD_1, HEAD_2, HEAD_3, HEAD_4, HEAD_5, HEAD_6].contains(&head) {
         return Err(Reader::invalid(0, "version: upgrade this program"));
     }
     let overlay = OverlayId {
@@ -75,18 +78,28 @@ fn decode(body: &[u8]) -> Result<Membership, CborError> {
     let roster: Option<SignedRoster> = reader.value()?;
     let vouched = reader.list::<PassSubject>(MEMBERS_MAX)?;
     it.vouched = vouched.iter().map(|it| (it.account, it.since_ms)).collect();
-    it.invitations = Invitations(reader.list(INVITATIONS_MAX)?);
+    if head == HEAD_6 {
+        it.invitations.0 = reader.list(INVITATIONS_MAX)?;
+    } else {
+        for _ in 0..reader.array()? {
+            let issued = IssuedInvitation::decode_before_6(&mut reader)?;
+            it.invitations.0.push(issued);
+        }
+    }
     let (charter, amendments): (Charter, Vec<SignedRoster>) = match head {
         HEAD_1 => Default::default(),
         _ => (reader.value()?, reader.list(MEMBERS_MAX)?),
     };
     it.is_confined = head >= HEAD_3 && reader.boolean()?;
-    if head >= HEAD_4 {
-        it.certificate = reader.value()?;
+    if [HEAD_4, HEAD_5].contains(&head) {
+        reader.skip()?;
     }
-    if head >= HEAD_5 {
-        it.names = PublishedNames::decode(&mut reader)?.into();
+    it.names = match head {
+        HEAD_6 => PublishedNames::decode(&mut reader)?,
+        HEAD_5 => PublishedNames::decode_version_5(&mut reader)?,
+        _ => PublishedNames::default(),
     }
+    .into();
     reader.finish()?;
 
     let forged = || Reader::invalid(0, "signature");
@@ -100,6 +113,9 @@ fn decode(body: &[u8]) -> Result<Membership, CborError> {
     for roster in roster.into_iter().chain(amendments) {
         let verified = it.authority.authenticate(roster).ok_or_else(forged)?;
         it.rosters.insert(verified);
+    }
+    if head != HEAD_6 {
+        it.migrate_names();
     }
     it.refresh();
     Ok(it)

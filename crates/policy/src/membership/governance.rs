@@ -64,7 +64,7 @@ impl Membership {
         self.countersign(signer)
     }
 
-    /// Makes a member an administrator, who may invite and remove ordinary members.
+    /// Makes a member an administrator, who may change the directory, and invite and remove ordinary members.
     ///
     /// # Errors
     /// This node is not the owner, `account` is no member, or there are too many administrators.
@@ -86,7 +86,9 @@ impl Membership {
         }
         let mut list = self.authority.appointments().clone();
         list.set(account, admitted(self.next_change_ms(now_ms)));
-        self.sign_appointments(list, signer)
+        self.sign_appointments(list, signer)?;
+        // Its entry moves to the page that confined members get.
+        self.sign_entries(vec![self.entry_of(account, now_ms)], signer, now_ms)
     }
 
     /// Makes an administrator an ordinary member. Its invitations end, and the accounts that it
@@ -115,7 +117,8 @@ impl Membership {
         self.record(self.account, admitted(since_ms), signer)?;
         let mut list = self.authority.appointments().clone();
         list.set(account, removed(since_ms));
-        self.sign_appointments(list, signer)
+        self.sign_appointments(list, signer)?;
+        self.inherit_names(signer, since_ms)
     }
 
     /// Registers the overlay's recovery key. This is final: an owner's key that could replace it
@@ -186,10 +189,9 @@ impl Membership {
         let next = self.authority.with(|it| {
             (it.succession, it.appointments) = (Some(succession), Some(list));
         });
-        let names = self.names.entries().cloned().collect();
         self.rosters.insert(roster);
         self.set_authority(next);
-        self.inherit_names(names, since_ms - 1, signer)
+        self.inherit_names(signer, since_ms)
     }
 
     /// At the owner, signs the changes of others too. They then survive a dismissal, and reach

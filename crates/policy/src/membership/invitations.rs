@@ -1,12 +1,10 @@
 //! The invitations that this node issued.
 
-use std::ops::Range;
-
 use overlane_core::Did;
-use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::overlay::{InvitationId, MEMBERS_MAX, TAGS_MAX};
+use overlane_core::wire::cbor::{CborError, Reader, record};
 
-use super::{Denied, MembershipError};
+use super::{Denied, MembershipError, Name};
 
 /// The most invitations on record. A new one evicts the oldest that is used up or expired.
 pub const INVITATIONS_MAX: usize = 1_024;
@@ -17,24 +15,34 @@ pub const INVITATION_LIFETIME_MAX_MS: u64 = 365 * 86_400_000;
 /// The expiry of a closed invitation.
 pub(super) const CLOSED_MS: u64 = 0;
 
-/// One invitation, without its secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct IssuedInvitation {
-    pub(super) key: [u8; 32],
-    pub(super) issued_ms: u64,
-    /// When it expires, in milliseconds of Unix time.
-    pub expires_ms: u64,
-    /// How many accounts it may admit.
-    pub uses: u32,
-    /// The accounts that it has admitted.
-    pub admitted: Vec<Did>,
-    /// Whether it stays valid when one of those accounts is removed.
-    pub is_shared: bool,
-    /// Whether those accounts accept messages only from the owner and the administrators.
-    pub is_confining: bool,
-    /// Set by a restore: the time after the backup in which no other invitation of that backup was valid.
-    pub(super) sole_ms: Option<Range<u64>>,
+record! {
+    /// One invitation, without its secret.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct IssuedInvitation {
+        pub(super) key: [u8; 32],
+        pub(super) issued_ms: u64,
+        /// When it expires, in milliseconds of Unix time.
+        pub expires_ms: u64,
+        /// How many accounts it may admit.
+        pub uses: u32,
+        /// The accounts that it has admitted.
+        pub admitted: Vec<Did> [max MEMBERS_MAX],
+        /// Whether removing one of those accounts leaves it on record.
+        pub is_shared: bool,
+        /// Whether those accounts accept messages only from the owner and the administrators.
+        pub is_confining: bool,
+        /// The name in the directory for the first account that it admits.
+        pub name: Option<Name>,
+        /// The tags in the directory for every account that it admits.
+        pub tags: Vec<String> [max TAGS_MAX],
+        /// Whether it is from a release that kept its guests' names at this node, so that it publishes none.
+        pub is_private: bool,
+        /// Whether it has been closed, so that this node may not know of every removal since it was issued.
+        pub(super) is_restored: bool,
+        /// The date of the last order to close it that this node has carried out.
+        pub(super) closed_ms: u64,
+    }
 }
 
 impl IssuedInvitation {
@@ -43,13 +51,40 @@ impl IssuedInvitation {
         InvitationId::of(&self.key)
     }
 
-    /// The length of its encoding, which omits trailing flags that are false.
-    fn items(&self) -> usize {
-        match self.is_confining {
-            _ if self.sole_ms.is_some() => 9,
-            true => 7,
-            false => 5 + usize::from(self.is_shared),
+    fn new(key: [u8; 32], issued_ms: u64, expires_ms: u64, uses: u32) -> Self {
+        Self {
+            key,
+            issued_ms,
+            expires_ms,
+            uses,
+            admitted: Vec::new(),
+            is_shared: false,
+            is_confining: false,
+            name: None,
+            tags: Vec::new(),
+            is_private: false,
+            is_restored: false,
+            closed_ms: 0,
         }
+    }
+
+    /// Reads the form in versions 1 to 5 of the membership file, which omits trailing flags that are false.
+    pub(super) fn decode_before_6(reader: &mut Reader<'_>) -> Result<Self, CborError> {
+        let items = reader.array()?;
+        let mut issued = Self::new(
+            reader.value()?,
+            reader.uint()?,
+            reader.uint()?,
+            reader.u32()?,
+        );
+        issued.admitted = reader.list(MEMBERS_MAX)?;
+        issued.is_shared = items > 5 && reader.boolean()?;
+        issued.is_confining = items > 6 && reader.boolean()?;
+        issued.is_restored = items > 7 || issued.is_closed();
+        for _ in 7..items {
+            reader.skip()?;
+        }
+        Ok(issued)
     }
 
     /// Checks that it can admit another account at `now_ms`.
@@ -108,30 +143,9 @@ impl Invitations {
             let spent = spent.ok_or(MembershipError::TooManyInvitations)?;
             self.0.remove(spent);
         }
-        self.0.push(IssuedInvitation {
-            key,
-            issued_ms,
-            expires_ms,
-            uses,
-            admitted: Vec::new(),
-            is_shared: false,
-            is_confining: false,
-            sole_ms: None,
-        });
+        self.0
+            .push(IssuedInvitation::new(key, issued_ms, expires_ms, uses));
         Ok(())
-    }
-
-    /// Notes an admission that this node has dated itself, and that no restored invitation therefore explains.
-    pub(super) fn end_sole_periods(&mut self, since_ms: u64) {
-        for sole_ms in self
-            .0
-            .iter_mut()
-            .filter_map(|issued| issued.sole_ms.as_mut())
-        {
-            if sole_ms.contains(&since_ms) {
-                sole_ms.end = since_ms;
-            }
-        }
     }
 }
 
@@ -139,45 +153,4 @@ pub(super) fn check_terms(expires_ms: u64, uses: u32, now_ms: u64) -> Result<(),
     let is_valid = (1..=INVITATION_LIFETIME_MAX_MS).contains(&expires_ms.saturating_sub(now_ms))
         && (1..=MEMBERS_MAX).contains(&(uses as usize));
     is_valid.then_some(()).ok_or(MembershipError::BadTerms)
-}
-
-impl Encode for IssuedInvitation {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(self.items());
-        writer.value(&self.key);
-        writer.uint(self.issued_ms).uint(self.expires_ms);
-        writer.uint(self.uses.into()).list(&self.admitted);
-        for flag in [self.is_shared, self.is_confining]
-            .into_iter()
-            .take(self.items() - 5)
-        {
-            writer.boolean(flag);
-        }
-        if let Some(sole_ms) = &self.sole_ms {
-            writer.uint(sole_ms.start).uint(sole_ms.end);
-        }
-    }
-}
-
-impl<'a> Decode<'a> for IssuedInvitation {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let (at, items) = (reader.at(), reader.array()?);
-        let invitation = Self {
-            key: reader.value()?,
-            issued_ms: reader.uint()?,
-            expires_ms: reader.uint()?,
-            uses: reader.u32()?,
-            admitted: reader.list(MEMBERS_MAX)?,
-            is_shared: items > 5 && reader.boolean()?,
-            is_confining: items > 6 && reader.boolean()?,
-            sole_ms: match items > 7 {
-                true => Some(reader.uint()?..reader.uint()?),
-                false => None,
-            },
-        };
-        match items == invitation.items() {
-            true => Ok(invitation),
-            false => Err(Reader::invalid(at, "invitation")),
-        }
-    }
 }

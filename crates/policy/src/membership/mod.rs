@@ -12,8 +12,6 @@
 //! - Only a readmission, or an invitation issued after a removal, admits that account again.
 
 mod authority;
-mod certificates;
-mod entitlement;
 mod error;
 mod file;
 mod gate;
@@ -35,15 +33,13 @@ use std::sync::Arc;
 use overlane_core::identity::{Signer, Verified};
 use overlane_core::ordered::OrderedMap;
 use overlane_core::overlay::{
-    Certificate, Claim, Credential, Invitation, InvitationId, MEMBERS_MAX, OverlayId, Pass,
-    PassSubject, Roster, SignedRoster, Standing,
+    Claim, Credential, Invitation, InvitationId, MEMBERS_MAX, OverlayId, Pass, PassSubject, Roster,
+    SignedRoster, Standing,
 };
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Did, NetworkId};
 
 use authority::Authority;
-#[doc(hidden)]
-pub use entitlement::{Entitlement, Evidence, Naming, Records};
 pub use error::{Denied, MembershipError};
 pub use gate::{Gate, Mismatch};
 #[doc(hidden)]
@@ -52,7 +48,7 @@ use invitations::Invitations;
 pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation};
 #[doc(hidden)]
 pub use names::{NAME_MAX_CHARS, NameGossip, folded_name, is_name, is_publishable};
-pub use names::{NAME_PINS_MAX, PublishedName, PublishedNames};
+pub use names::{NAME_PINS_MAX, Name, PublishedName, PublishedNames};
 pub use protocols::{OtherProtocol, UPGRADE_REQUIRED};
 pub use removals::Removals;
 use rosters::Rosters;
@@ -63,19 +59,6 @@ pub use visits::{TicketDial, Visit};
 /// The owner in the view of a [closed](Membership::closed) node. No key has this hash.
 const NOBODY: Did = Did([0; 20]);
 
-/// The result of an accepted offer.
-#[doc(hidden)]
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct AcceptedOffer {
-    /// The credential for the answer.
-    pub answer: Credential,
-    /// The ticket that the offer showed.
-    pub evidence: Option<(InvitationId, Evidence)>,
-    /// What the member gets for it.
-    pub entitlement: Entitlement,
-}
-
 /// One node's view of its private overlay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
@@ -83,7 +66,6 @@ pub struct Membership {
     account: Did,
     pass: Option<Verified<Pass>>,
     claim: Option<Claim>,
-    certificate: Option<Certificate>,
     rosters: Rosters,
     /// The merge of `rosters`.
     roster: Roster,
@@ -139,7 +121,6 @@ impl Membership {
             account,
             pass: None,
             claim: None,
-            certificate: None,
             rosters: Rosters::default(),
             roster: Roster::default(),
             vouched: OrderedMap::new(),
@@ -202,6 +183,9 @@ impl Membership {
         // A member may repeat its `join`, as a start script does.
         if !next.is_admitted() && now_ms >= invitation.expires_ms() {
             return Err(Denied::InvitationExpired.into());
+        }
+        if !next.is_admitted() || next.names.inviter().is_none() {
+            Arc::make_mut(&mut next.names).set_inviter(overlay.owner);
         }
         next.claim = Some(invitation.claim(account));
         next.is_confined |= invitation.is_confining();
@@ -295,15 +279,6 @@ impl Membership {
         let mut credential = Credential::new(self.overlay().owner);
         credential.pass = self.pass.as_deref().cloned();
         credential.claim = self.claim;
-        // One without a ticket only refutes a claim.
-        let is_relevant =
-            |held: &&Certificate| self.claim.is_some() || held.subject().ticket.is_some();
-        credential.certificate = self
-            .certificate
-            .as_ref()
-            .filter(is_relevant)
-            .cloned()
-            .map(Box::new);
         credential.charter = self.charter().clone();
         credential
     }
@@ -320,21 +295,22 @@ impl Membership {
         signer: &Signer,
         now_ms: u64,
     ) -> Result<Credential, Denied> {
-        Ok(self
-            .accept_offer(peer, credential, &(), signer, now_ms)?
-            .answer)
+        self.accept_offer(peer, credential, None, signer, now_ms)
     }
 
-    /// As [`handle_offer`](Self::handle_offer), for a node that names and tags its members.
-    #[doc(hidden)]
+    /// As [`handle_offer`](Self::handle_offer). A newcomer whose invitation has no name gets the one that it has
+    /// `chosen`, unless another account has or had that.
+    ///
+    /// # Errors
+    /// Those of [`handle_offer`](Self::handle_offer).
     pub fn accept_offer(
         &mut self,
         peer: Did,
         credential: Option<&Credential>,
-        records: &dyn Records,
+        chosen: Option<&Name>,
         signer: &Signer,
         now_ms: u64,
-    ) -> Result<AcceptedOffer, Denied> {
+    ) -> Result<Credential, Denied> {
         // Even a listed account is refused while it runs an open node, which would relay for anyone.
         let credential = credential.ok_or(Denied::NotMember(peer))?;
         let (network, owner) = (self.overlay().network, self.account);
@@ -347,22 +323,35 @@ impl Membership {
         self.handle_charter(&credential.charter, signer)
             .map_err(|_| Denied::Unavailable)?;
         self.take_pass(peer, credential);
-        let evidence = self.evidence(peer, credential, key);
-        let entitlement = match &evidence {
-            Some(evidence) => self.entitlement(peer, evidence, records, now_ms)?,
-            None => Entitlement::default(),
+        let issued =
+            key.and_then(|key| self.invitations().iter().find(|issued| issued.key == *key));
+        let issued = issued.cloned();
+        let listed = match (self.check(peer), issued) {
+            (Ok(()), None) => Ok(()),
+            (Ok(()), Some(issued)) => {
+                self.enrol_again(peer, &issued, credential.pass.is_some(), signer, now_ms)
+            }
+            (Err(Denied::NotMember(_)), None) if key.is_some() => {
+                return Err(Denied::InvitationRevoked);
+            }
+            (Err(denied), None) => return Err(denied),
+            (Err(denied), Some(issued)) => {
+                let is_removed = matches!(denied, Denied::Removed(_));
+                // An account that it has admitted is removed, even if a full roster has dropped that removal.
+                let has_admitted =
+                    (is_removed || issued.is_shared) && issued.admitted.contains(&peer);
+                if has_admitted || (is_removed && issued.issued_ms <= self.standing(peer).since_ms)
+                {
+                    return Err(denied);
+                }
+                issued.check(now_ms)?;
+                self.admit(peer, issued.id(), signer, now_ms)?;
+                self.enrol(peer, &issued, chosen, signer, now_ms)
+            }
         };
-        match self.check(peer) {
-            Ok(()) => self.recognise(peer, &entitlement),
-            Err(denied) => self.admit(peer, entitlement.ticket.ok_or(denied)?, signer, now_ms)?,
-        }
-        let has_pass = credential.pass.is_some();
-        let keeps_claim = match key.and_then(|key| self.issued_as(InvitationId::of(key))) {
-            Some(issued) => issued.is_shared && (has_pass || entitlement.ticket.is_some()),
-            None => has_pass,
-        };
+        listed.map_err(|_| Denied::Unavailable)?;
         let mut answer = self.credential();
-        (answer.claim, answer.certificate) = (None, None);
+        answer.claim = None;
         let Standing { since_ms, removed } = self.standing(peer);
         let account = self.overlay().alias(self.account, peer);
         let pass = PassSubject { account, since_ms };
@@ -374,19 +363,11 @@ impl Membership {
                 true => (it.signer(), it.subject()) == (self.account, &pass),
                 false => self.authority.governs(it.signer()),
             });
-        let is_dated =
-            (credential.pass.as_ref()).is_some_and(|shown| shown.subject().since_ms == since_ms);
-        let is_new_claim = key.is_some() && !(keeps_claim && is_dated);
-        if self.authority.governs(self.account) && !removed && (is_new_claim || !is_current) {
-            answer.claim = credential.claim.filter(|_| keeps_claim);
+        if self.authority.governs(self.account) && !removed && (key.is_some() || !is_current) {
             let grant = pass.sign(signer).map_err(|_| Denied::Unavailable)?;
             answer.grant = Some(grant.into_inner());
         }
-        Ok(AcceptedOffer {
-            answer,
-            evidence,
-            entitlement,
-        })
+        Ok(answer)
     }
 
     /// Judges an answer that `peer` signed, and keeps the pass that it grants.
@@ -406,6 +387,7 @@ impl Membership {
             *self = Self {
                 claim: self.claim,
                 is_confined: self.is_confined,
+                names: Arc::clone(&self.names),
                 ..Self::new(OverlayId { network, owner }, self.account)
             };
         }
@@ -420,10 +402,7 @@ impl Membership {
         let grant = grant.filter(|it| it.signer() == peer && it.subject().account == alias);
         if let Some(pass) = grant.and_then(|it| self.authority.verify(it)) {
             self.pass = Some(pass);
-            self.claim.take_if(|claim| credential.claim != Some(*claim));
-        }
-        if let Some(certificate) = &credential.certificate {
-            self.take_certificate(peer, certificate);
+            self.claim = None;
         }
         Ok(())
     }
@@ -490,8 +469,8 @@ impl Membership {
         self.invitations.0.clear();
     }
 
-    /// Removes a member, and revokes the invitation that admitted it unless that is shared: its
-    /// holder could otherwise return with a new account. Repeating a removal changes nothing.
+    /// Removes a member, and revokes the invitation that admitted it: its holder could otherwise return with a new
+    /// account. A shared one stays open, unless it gives tags; its issuer then closes it. Repeating a removal changes nothing.
     ///
     /// # Errors
     /// Those of [`remove_keeping_invitation`](Self::remove_keeping_invitation).
@@ -503,7 +482,7 @@ impl Membership {
     ) -> Result<(), MembershipError> {
         self.remove_keeping_invitation(account, signer, now_ms)?;
         self.invitations.revoke_admitting(|it| it == account);
-        Ok(())
+        self.order_ticket_closed(account, signer, now_ms)
     }
 
     /// Removes a member, and dismisses it if it is an administrator. This node's invitations stay
@@ -546,11 +525,14 @@ impl Membership {
             self.check_room()?;
         }
         let since_ms = self.next_change_ms(now_ms);
-        self.invitations.end_sole_periods(since_ms);
         self.record(account, admitted(since_ms), signer)
     }
 
-    fn require_governor(&self) -> Result<(), MembershipError> {
+    /// Checks that this node is the owner or an administrator.
+    ///
+    /// # Errors
+    /// It is not.
+    pub fn require_governor(&self) -> Result<(), MembershipError> {
         if self.is_closed() {
             return Err(MembershipError::NotPrivate);
         }
@@ -607,7 +589,7 @@ impl Membership {
             .find(ticket)
             .map_err(|_| Denied::InvitationRevoked)?;
         issued.admitted.push(account);
-        let (issued_ms, is_restored) = (issued.issued_ms, issued.is_restored());
+        let (issued_ms, is_restored) = (issued.issued_ms, issued.is_restored);
         // Another signer, or this one after its backup, may have removed the account since the invitation was issued.
         // Dating the admission from the invitation lets that removal win when the rosters meet.
         let since_ms = match is_restored || self.charter().appointments.is_some() {
@@ -618,7 +600,6 @@ impl Membership {
             }
             false => self.next_change_ms(now_ms),
         };
-        self.invitations.end_sole_periods(since_ms);
         let recorded = self.record(account, admitted(since_ms), signer);
         recorded.map_err(|_| Denied::Unavailable)
     }

@@ -1,14 +1,9 @@
-//! Shared invitations, which a fleet uses for years: closing and extending them, and recognising their members.
-//!
-//! An issuer asks a guest to keep its claim on a shared invitation, by returning the claim with the pass. The guest then
-//! shows it in every offer, for an owner that was restored or replaced and finds no certificate there.
+//! Shared invitations, which a fleet uses for years: closing and extending them, and counting their members.
 //!
 //! Invariant: a closed invitation admits nobody until its issuer extends it.
 
-use overlane_core::Did;
-use overlane_core::overlay::{Credential, InvitationId, MEMBERS_MAX, OverlayId};
+use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
 
-use super::entitlement::{Applicant, Entitlement, Evidence, Records, Status, decide};
 use super::invitations::{CLOSED_MS, check_terms};
 use super::{Denied, IssuedInvitation, Membership, MembershipError};
 
@@ -19,22 +14,16 @@ const NOTICE_MIN_MS: u64 = 3 * DAY_MS;
 const NOTICE_MAX_MS: u64 = 30 * DAY_MS;
 
 impl IssuedInvitation {
-    /// Whether a restore has closed it.
+    /// Whether a restore or a removal has closed it.
     pub fn is_closed(&self) -> bool {
         self.expires_ms == CLOSED_MS
     }
 
-    pub(super) fn is_restored(&self) -> bool {
-        self.sole_ms.is_some() || self.is_closed()
-    }
-
-    /// Whether a restored copy knows of no other invitation that could have caused an admission with this date.
-    pub(super) fn explains(&self, since_ms: u64) -> bool {
-        let is_sole = self
-            .sole_ms
-            .as_ref()
-            .is_some_and(|sole_ms| sole_ms.contains(&since_ms));
-        self.is_restored() && self.has_uses() && (is_sole || since_ms == self.issued_ms)
+    fn close(&mut self) {
+        self.expires_ms = CLOSED_MS;
+        self.is_restored = true;
+        // The first account to join afterwards need not be the one that the name was meant for.
+        self.name = None;
     }
 
     pub(super) fn has_uses(&self) -> bool {
@@ -58,38 +47,21 @@ impl Membership {
     /// Closes the shared invitations of a restored copy, and revokes the others. The copy may not know that one has
     /// been used or revoked since.
     pub fn close_invitations(&mut self) {
-        // With administrators, every admission is dated from its invitation.
-        let unknown_from_ms = match self.charter().appointments {
-            Some(_) => u64::MAX,
-            None => self.next_change_ms(0),
-        };
-        let usable = self.invitations().iter().filter(|issued| issued.has_uses());
-        let expiries = Vec::from_iter(usable.map(|issued| (issued.key, issued.expires_ms)));
         self.invitations.0.retain(|issued| issued.is_shared);
-        for issued in self
-            .invitations
+        self.invitations
             .0
             .iter_mut()
-            .filter(|issued| !issued.is_closed())
-        {
-            let others = expiries.iter().filter(|(key, _)| *key != issued.key);
-            let from_ms = others
-                .map(|&(_, expires_ms)| expires_ms)
-                .fold(unknown_from_ms, u64::max);
-            issued.sole_ms.get_or_insert(from_ms..issued.expires_ms);
-            issued.expires_ms = CLOSED_MS;
-        }
+            .for_each(IssuedInvitation::close);
     }
 
-    /// Ends an invitation that a rollback has revived. A shared one is only closed, so that it still names and tags
-    /// the members that it has admitted since the copy.
+    /// Ends an invitation that a rollback has revived. A shared one is only closed, so that it can be extended.
     ///
     /// # Errors
     /// This node has no such invitation.
     pub fn end_revived(&mut self, id: InvitationId) -> Result<(), MembershipError> {
         let issued = self.invitations.find(id)?;
         if issued.is_shared {
-            issued.expires_ms = CLOSED_MS;
+            issued.close();
         } else {
             self.invitations.0.retain(|issued| issued.id() != id);
         }
@@ -136,72 +108,33 @@ impl Membership {
         let issued = self.invitations.find(id)?;
         let uses = uses.unwrap_or(issued.uses);
         check_terms(expires_ms, uses, now_ms)?;
-        if issued.is_closed() {
-            // Release 0.5.0 recorded nothing else about a restore.
-            issued.sole_ms.get_or_insert_default();
-        }
         (issued.expires_ms, issued.uses) = (expires_ms, uses);
         Ok(())
     }
 
-    /// The invitation whose ticket `peer` proves to have had, from any present or former owner or administrator.
-    pub fn ticket_of(&self, peer: Did, credential: &Credential) -> Option<InvitationId> {
-        let (claim, network) = (credential.claim.as_ref()?, self.overlay().network);
-        let appointed = self
-            .authority
-            .appointments()
-            .roster()
-            .entries()
-            .map(|(account, _)| account);
-        let mut issuers = [self.owner(), self.overlay().owner]
-            .into_iter()
-            .chain(appointed);
-        issuers
-            .find_map(|owner| claim.verify(OverlayId { network, owner }, peer))
-            .map(InvitationId::of)
-    }
-
-    pub(super) fn issued_as(&self, id: InvitationId) -> Option<&IssuedInvitation> {
-        self.invitations().iter().find(|issued| issued.id() == id)
-    }
-
-    /// What `account` would get for a ticket.
-    ///
-    /// # Errors
-    /// It is no member, and the ticket does not admit it.
-    #[doc(hidden)]
-    pub fn entitlement(
-        &self,
-        account: Did,
-        (ticket, evidence): &(InvitationId, Evidence),
-        records: &dyn Records,
-        now_ms: u64,
-    ) -> Result<Entitlement, Denied> {
-        let since_ms = self.standing(account).since_ms;
-        let status = match self.check(account) {
-            Ok(()) => Status::Member { since_ms },
-            Err(Denied::Removed(_)) => Status::Removed { since_ms },
-            Err(_) => Status::New,
-        };
-        let applicant = Applicant {
-            account,
-            status,
-            ticket: *ticket,
-            evidence,
-        };
-        decide(&applicant, self.invitations(), records, now_ms)
-    }
-
-    /// Lists a member under the invitation that it is entitled to, if that is this node's. It admits nobody.
-    #[doc(hidden)]
-    pub fn recognise(&mut self, member: Did, entitlement: &Entitlement) {
-        if let Some(issued) = entitlement
-            .ticket
-            .and_then(|id| self.invitations.find(id).ok())
-            && !issued.admitted.contains(&member)
-            && issued.admitted.len() < MEMBERS_MAX
+    /// Applies what the directory says about this node's shared invitations: whom they have admitted, which a restore
+    /// loses, and which of them an administrator has closed.
+    pub(super) fn follow_tickets(&mut self) {
+        for issued in self
+            .invitations
+            .0
+            .iter_mut()
+            .filter(|issued| issued.is_shared)
         {
-            issued.admitted.push(member);
+            let id = issued.id();
+            let entries = self.names.entries();
+            for entry in entries.filter(|entry| entry.enrolment.ticket == Some(id)) {
+                if issued.admitted.len() < MEMBERS_MAX && !issued.admitted.contains(&entry.account)
+                {
+                    issued.admitted.push(entry.account);
+                }
+                if entry.closed_ms > issued.closed_ms.max(entry.enrolment.at_ms)
+                    && !issued.tags.is_empty()
+                {
+                    issued.closed_ms = entry.closed_ms;
+                    issued.close();
+                }
+            }
         }
     }
 }

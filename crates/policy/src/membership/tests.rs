@@ -1,4 +1,3 @@
-mod entitlement;
 mod gossip;
 mod governance;
 mod names;

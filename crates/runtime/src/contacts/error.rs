@@ -9,6 +9,7 @@ use overlane_home::contacts::BadName;
 pub(super) use overlane_home::contacts::excerpt;
 
 use super::{CONTACTS_MAX, NAME_MAX_CHARS, TAGS_MAX};
+use crate::membership::MembershipError;
 
 /// Why an identifier did not resolve, or the contacts did not change.
 #[derive(Debug, Clone, thiserror::Error, Coded)]
@@ -54,8 +55,7 @@ pub enum ContactError {
         tag: String,
     },
     /// A contact or an invitation has at most 16 tags.
-    #[code("contact/too_many_tags", Usage)]
-    #[remedy = "use fewer tags, or remove some with `{overlane} contact untag PEER TAG`"]
+    #[code(like = MembershipError::TooManyTags)]
     #[error("a contact or an invitation may have at most {TAGS_MAX} tags")]
     TooManyTags,
     /// Another account has this name. Names ignore case.
@@ -68,18 +68,20 @@ pub enum ContactError {
         /// The account that has it.
         did: Did,
     },
-    /// A member of the team has this name, or one that looks like it.
-    #[code("contact/name_in_use", Usage)]
-    #[remedy = "a member that has joined needs no new ticket; for another node, choose another name, or first free it \
-                with `{overlane} member rename MEMBER NAME` or `{overlane} member remove MEMBER`"]
-    #[error("the name \"{name}\" is not available, because a member is called \"{used}\"")]
-    NameInUse {
+    /// Two members have this name, or names that look alike, because two administrators gave it at the same time.
+    #[code("contact/name_contested", Usage)]
+    #[remedy = "on an administrator's node, rename one of them with `overlane member rename DID NAME`"]
+    #[error("the name \"{name}\" is given to both {one} and {other}")]
+    NameContested {
         /// The name.
         name: String,
-        /// The member's name.
-        used: String,
+        /// One member that has it.
+        one: Did,
+        /// Another.
+        other: Did,
     },
-    /// The owner has given this published name to another account than the one that this node knew by it.
+    /// This name has moved to another account, and this node does not follow: a contact pins it, no administrator
+    /// ordered the move, or the node joined with an earlier release and has not agreed to follow moves.
     ///
     /// The name is unusable until that is [accepted](crate::membership::Members::accept_name).
     #[code("contact/name_moved", Usage)]
@@ -93,7 +95,7 @@ pub enum ContactError {
         /// The account that has it now.
         to: Did,
     },
-    /// Access is granted only to a contact or an address, because the owner chooses published names.
+    /// Access is granted only to a contact or an address, because administrators choose published names.
     #[code("contact/only_published", Usage)]
     #[remedy = "make it a contact with `{overlane} contact add NAME NAME`, or give its DID"]
     #[error("\"{name}\" is only a published name, which grants nothing")]
@@ -101,22 +103,6 @@ pub enum ContactError {
         /// The name.
         name: String,
     },
-    /// A published name cannot be `self`, or four or more hexadecimal digits.
-    ///
-    /// It would hide another identifier.
-    #[code("contact/unpublishable", Usage)]
-    #[remedy = "choose another name, or add a surname"]
-    #[error("\"{name}\" cannot be published, because it reads as `self` or as the start of a DID")]
-    Unpublishable {
-        /// The name.
-        name: String,
-    },
-    /// The owner does not publish its members' names.
-    #[code("contact/names_off", Usage)]
-    #[remedy = "run `{overlane} config set overlay.names true` and restart the node; `{overlane} contact add NAME DID` \
-                gives a local name"]
-    #[error("this node does not publish names")]
-    NamesOff,
     /// The ticket's node is in another network. Adding a contact does not move this node there, so messages to it would
     /// wait in vain.
     #[code("contact/not_joined", Usage)]

@@ -1,7 +1,7 @@
 //! `contacts.json`, which is replaced atomically on every change.
 //!
 //! A file that cannot be loaded is an error and never an empty list, which would lift every block.
-//! Version 1, which has no tags, is still read, because homes have stored it.
+//! Versions 1 and 2 are still read, because homes have stored them. Their records of certificates are ignored.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -12,16 +12,10 @@ use overlane_core::identity::AccountKey;
 use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
-use super::changes::Changes;
-use super::claims::Claims;
-use super::conflicts::Origin;
-use super::guests::Enrolment;
-use super::succession::Succession;
+use super::upgrade::Enrolment;
 use super::{ContactError, ContactList, Identifier, valid_tags};
 
-const VERSION_WITHOUT_TAGS: u32 = 1;
-
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 #[derive(Serialize, Deserialize)]
 struct Stored<T> {
@@ -31,15 +25,13 @@ struct Stored<T> {
     guests: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     enrolments: BTreeMap<String, Enrolment>,
-    #[serde(default, skip_serializing_if = "Succession::is_empty")]
-    succession: Succession,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    claims: Claims,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    changes: Changes,
-    /// By DID.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    origins: BTreeMap<String, Origin>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    provisional: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    introduced: Vec<String>,
+    /// In version 2, by DID: `derived` for a contact that no person has added.
+    #[serde(default, skip_serializing)]
+    origins: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -71,12 +63,11 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         contacts,
         guests,
         mut enrolments,
-        succession,
-        claims,
-        changes,
+        mut provisional,
+        introduced,
         origins,
     } = serde_json::from_str(&text)?;
-    if ![VERSION_WITHOUT_TAGS, VERSION].contains(&version) {
+    if !(1..=VERSION).contains(&version) {
         return Err(
             format!("it has format version {version}; use the release that wrote it").into(),
         );
@@ -85,9 +76,8 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
     for enrolment in enrolments.values_mut() {
         enrolment.tags = valid_tags(&enrolment.tags)?;
     }
-    (list.guests, list.enrolments) = (guests, enrolments);
-    (list.succession, list.claims) = (succession, claims);
-    list.changes = changes;
+    list.inherited.guests = guests;
+    list.inherited.enrolments = enrolments;
     for entry in serde_json::from_value::<Vec<Entry>>(contacts)? {
         let did: Did = entry.did.parse()?;
         let key: Option<AccountKey> = entry.did_key.map(|key| key.parse()).transpose()?;
@@ -101,10 +91,20 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
             list.add(name, Identifier { did, key })?;
         }
         list.tag(did.into(), &valid_tags(&entry.tags)?)?;
-        match origins.get(&entry.did) {
-            Some(&origin) => list.origins.insert(did, origin),
-            None => list.origins.remove(&did),
-        };
+    }
+    provisional.extend(
+        origins
+            .into_iter()
+            .filter(|(_, origin)| origin == "derived")
+            .map(|(did, _)| did),
+    );
+    for did in provisional {
+        let did = did.parse()?;
+        let is_named = list.name(did).is_some();
+        list.inherited.provisional.extend(is_named.then_some(did));
+    }
+    for did in introduced {
+        list.inherited.introduced.insert(did.parse()?);
     }
     Ok(list)
 }
@@ -121,16 +121,21 @@ pub(super) fn write(home: &HomeDir, list: &ContactList) -> Result<(), HomeError>
     let stored = Stored {
         version: VERSION,
         contacts: entries.collect::<Vec<_>>(),
-        guests: list.guests.clone(),
-        enrolments: list.enrolments.clone(),
-        succession: list.succession.clone(),
-        claims: list.claims.clone(),
-        changes: list.changes.clone(),
-        origins: BTreeMap::from_iter(
-            list.origins
-                .iter()
-                .map(|(did, origin)| (did.to_string(), *origin)),
-        ),
+        guests: list.inherited.guests.clone(),
+        enrolments: list.inherited.enrolments.clone(),
+        provisional: list
+            .inherited
+            .provisional
+            .iter()
+            .map(Did::to_string)
+            .collect(),
+        introduced: list
+            .inherited
+            .introduced
+            .iter()
+            .map(Did::to_string)
+            .collect(),
+        origins: BTreeMap::new(),
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;
@@ -152,7 +157,11 @@ mod tests {
         assert!(!list.accepts(Did([2; 20])));
         let account = overlane_core::identity::Account::ed25519([3; 32].into()).unwrap();
         list.add("cy", account.key().clone().into()).unwrap();
-        list.guests.insert("3fa85f6457174562".into(), "dee".into());
+        list.inherited.provisional.insert(Did([1; 20]));
+        list.inherited.introduced.insert(Did([4; 20]));
+        list.inherited
+            .guests
+            .insert("3fa85f6457174562".into(), "dee".into());
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("contacts.json");
         assert!(read(&path).unwrap().is_empty());
@@ -162,7 +171,7 @@ mod tests {
         list.tag(Did([1; 20]).into(), &["ops".to_owned()]).unwrap();
         write(&HomeDir::at(dir.path()), &list).unwrap();
         assert_eq!(read(&path).unwrap(), list);
-        assert!(text().contains("\"version\": 2"));
+        assert!(text().contains("\"version\": 3"));
     }
 
     #[test]
@@ -171,7 +180,7 @@ mod tests {
             assert!(decode(&VERSION_1.as_bytes()[..end]).is_err(), "{end}");
         }
         for (from, to) in [
-            ("\": 1,", "\": 3,"),
+            ("\": 1,", "\": 4,"),
             ("02", "01"),
             ("ann", "a n"),
             ("blocked", "blocke"),

@@ -47,11 +47,12 @@ impl ContactList {
     /// Resolves a contact's name, a published name, a DID, a `did:key`, a peer ID, or a prefix of the DID of exactly
     /// one contact or `known` peer. Surrounding whitespace is ignored. A name wins over a prefix.
     ///
-    /// A contact from [`Contacts::add`](super::Contacts::add) wins over a published name. The name of a contact from a
-    /// ticket, a tag or a backup fails if it is published for another account.
+    /// A contact wins over a published name, and fails once that name has moved from its account to another.
+    /// `NAME-old` is the account that had a published name before it moved.
     ///
     /// # Errors
-    /// [`ContactError::Unknown`], [`ContactError::NameMoved`] or [`ContactError::Ambiguous`].
+    /// [`ContactError::Unknown`], [`ContactError::NameMoved`], [`ContactError::NameContested`] or
+    /// [`ContactError::Ambiguous`].
     pub fn resolve(
         &self,
         text: &str,
@@ -134,7 +135,7 @@ impl ContactList {
         let scored = names.map(|name| (strsim::jaro_winkler(&text, &name.to_lowercase()), name));
         match scored.max_by(|a, b| a.0.total_cmp(&b.0)) {
             Some((0.8.., name)) => format!("did you mean the contact \"{name}\"?"),
-            _ => format!("{EXPECTED}{}", self.source_of_names()),
+            _ => EXPECTED.to_owned(),
         }
     }
 }

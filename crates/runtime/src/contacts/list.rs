@@ -8,8 +8,7 @@ pub use overlane_home::contacts::{Accept, NAME_MAX_CHARS};
 use overlane_home::contacts::{BadName, composed};
 use overlane_peer::membership::Gate;
 
-use super::conflicts::Origin;
-use super::guests::Enrolment;
+use super::upgrade::Inherited;
 use super::{ContactError, Identifier};
 
 /// The most entries, blocked accounts included.
@@ -37,15 +36,7 @@ pub struct ContactList {
     entries: BTreeMap<Did, Contact>,
     /// By name in lower case.
     names: BTreeMap<String, Did>,
-    /// Who named each contact, where that is known.
-    pub(super) origins: BTreeMap<Did, Origin>,
-    /// The name for each invitation's guest, by the invitation's id.
-    pub(super) guests: BTreeMap<String, String>,
-    /// The tags for each invitation's guests, by the invitation's id.
-    pub(super) enrolments: BTreeMap<String, Enrolment>,
-    pub(super) succession: super::succession::Succession,
-    pub(super) claims: super::claims::Claims,
-    pub(super) changes: super::changes::Changes,
+    pub(super) inherited: Inherited,
     pub(super) own: Option<Did>,
     pub(super) own_name: Option<String>,
     pub(super) accept: Accept,
@@ -130,8 +121,10 @@ impl ContactList {
 
     /// Whether the list itself, without the overlay, accepts the account.
     fn is_welcome(&self, did: Did) -> bool {
-        self.get(did)
-            .map_or(self.accept == Accept::Anyone, |contact| !contact.blocked)
+        match self.get(did) {
+            Some(contact) => !contact.blocked,
+            None => self.accept == Accept::Anyone || self.is_introduced(did),
+        }
     }
 
     /// The account that has this name, in any case.
@@ -176,9 +169,7 @@ impl ContactList {
             return Err(ContactError::Full);
         }
         if contact.name.is_none() {
-            self.origins.remove(&did);
-        } else if contact.name.as_deref() != self.name(did) {
-            self.origins.insert(did, Origin::Derived);
+            self.inherited.provisional.remove(&did);
         }
         if let Some(name) = self.entries.remove(&did).and_then(|old| old.name) {
             self.names.remove(&name.to_lowercase());

@@ -1,7 +1,7 @@
 //! Contacts: local names and tags for accounts, and the decision whose messages a node accepts.
 //!
 //! A node refuses the messages, mail and reference calls of blocked accounts, and hides their group
-//! posts. With [`Accept::Contacts`] it treats every account without a name the same way. It still
+//! posts. With [`Accept::Contacts`] it treats every other stranger the same way. It still
 //! links to them, forwards their traffic and holds their mail, because the ring depends on that.
 //!
 //! ```no_run
@@ -12,18 +12,14 @@
 //! # Ok(()) }
 //! ```
 
-mod changes;
-mod claims;
-mod conflicts;
 mod error;
 mod file;
-mod guests;
 mod identifier;
 mod list;
 mod published;
-mod succession;
 mod tags;
 mod tickets;
+mod upgrade;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,18 +32,16 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::{Node, NodeBuilder};
 
-pub(crate) use claims::Guest;
-pub use claims::NameDoubt;
-pub(crate) use conflicts::mark_restored;
 pub use error::ContactError;
-pub(crate) use guests::save_guests;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
 pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS, valid_name};
-pub(crate) use published::name_entry;
-pub(crate) use succession::release_owner_name;
+pub use overlane_core::overlay::TAGS_MAX;
+pub(crate) use published::release_owner_name;
+pub use tags::valid_tag;
 pub(crate) use tags::valid_tags;
-pub use tags::{TAGS_MAX, valid_tag};
+pub(crate) use tickets::name_inviter;
 pub use tickets::{named_ticket, ticket_name};
+pub(crate) use upgrade::save_guests;
 
 /// A node's contacts. Clones share one list.
 ///
@@ -69,12 +63,6 @@ struct Shared {
     editing: Mutex<bool>,
     /// Whether the node has stopped. It changes only under `editing`.
     is_closed: AtomicBool,
-    /// Signals each durable edit to the task that renews certificates.
-    edited: tokio::sync::Notify,
-    /// Wakes the task that publishes names.
-    names_due: tokio::sync::Notify,
-    /// The names in doubt that were logged.
-    logged_doubts: Mutex<std::collections::BTreeSet<Did>>,
 }
 
 impl Contacts {
@@ -83,19 +71,17 @@ impl Contacts {
         Arc::clone(&self.0.list.read())
     }
 
-    /// Names an account, or renames it, which settles any [doubt](NameDoubt). The name wins over a published one. A
-    /// blocked account stays blocked.
+    /// Names an account, or renames it. The name wins over a published one, and fails once that has moved from this
+    /// account to another. A blocked account stays blocked.
     ///
     /// # Errors
     /// The name is invalid or taken, the account is this node's own, the list is full, or it cannot be saved.
     pub async fn add(&self, name: &str, peer: impl Into<Identifier>) -> Result<bool, ContactError> {
         let (name, peer) = (name.to_owned(), peer.into());
         let did = peer.did;
-        self.edit_dated(did, move |list| {
-            list.check_member_name(&name, did)?;
+        self.edit(move |list| {
             list.add(&name, peer)?;
-            list.confirm_name(did);
-            list.origins.insert(did, conflicts::Origin::Chosen);
+            list.inherited.provisional.remove(&did);
             Ok(())
         })
         .await
@@ -107,10 +93,8 @@ impl Contacts {
     /// # Errors
     /// The list cannot be saved.
     pub async fn remove(&self, did: Did) -> Result<bool, ContactError> {
-        self.edit_dated(did, move |list| {
-            list.update(did, |contact| contact.name = None)
-        })
-        .await
+        self.edit(move |list| list.update(did, |contact| contact.name = None))
+            .await
     }
 
     /// Blocks an account, whether or not it has a name.
@@ -144,21 +128,15 @@ impl Contacts {
             let before = contacts.list();
             let mut list = ContactList::clone(&before);
             edit(&mut list)?;
-            // Confirming a name is saved, but a caller sees no change in its contacts.
-            let origins = std::mem::replace(&mut list.origins, before.origins.clone());
-            let is_changed = list != *before;
-            list.origins = origins;
-            if !is_changed && list.origins == before.origins {
+            if list == *before {
                 return Ok(false);
             }
             if let Some(home) = &contacts.0.home {
                 file::write(home, &list)?;
             }
             contacts.replace(list);
-            contacts.0.edited.notify_one();
-            contacts.0.names_due.notify_one();
             *is_unsaved = false;
-            Ok(is_changed)
+            Ok(true)
         });
         edited.await.map_err(|_| ContactError::Closed)?
     }
@@ -167,15 +145,6 @@ impl Contacts {
     pub(crate) fn close(&self) {
         let _editing = self.0.editing.lock();
         self.0.is_closed.store(true, Ordering::Relaxed);
-    }
-
-    /// Waits for an edit since the last call.
-    pub(crate) async fn edited(&self) {
-        self.0.edited.notified().await;
-    }
-
-    pub(crate) fn names_due(&self) -> &tokio::sync::Notify {
-        &self.0.names_due
     }
 
     /// The home that saves the list, if any.
@@ -239,7 +208,7 @@ impl Contacts {
         contacts.configure(own, None, accept);
         if let Ok(Some(membership)) = membership {
             // The file may lack the latest guests.
-            contacts.enrol(&membership);
+            contacts.reconcile(&membership);
             contacts.list().overlay.0.publish(membership);
         }
         Ok(contacts)
@@ -253,8 +222,8 @@ impl NodeBuilder {
         self
     }
 
-    /// The name that this node's tickets give it. Nodes that join add it to their contacts, if it
-    /// is a [valid name](valid_name).
+    /// The name that this node's tickets give it. It is also the name that the node asks for in a team's
+    /// directory, if it is a [valid name](valid_name).
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
@@ -277,11 +246,6 @@ impl Node {
         // Lazy, because only a prefix needs the peers.
         let known = std::iter::once(self).flat_map(|node| node.inspect().known_peers());
         let list = self.contacts().list();
-        if let Some(contact) = list.named(text.trim())
-            && let Some(published) = list.shadowed(contact)
-        {
-            tracing::warn!(name = text, %contact, %published, "a contact hides a published name; see `overlane --home DIR doctor`");
-        }
         match text.trim() {
             "self" if list.named("self").is_none() => Ok(list.identify(self.did())),
             _ => list.resolve(text, known),

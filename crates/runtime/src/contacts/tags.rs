@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use overlane_core::Did;
 
 use super::error::excerpt;
-use super::{ContactError, ContactList, Contacts, Identifier, NAME_MAX_CHARS, valid_name};
-
-/// The most tags of a contact or an invitation.
-pub const TAGS_MAX: usize = 16;
+use super::{
+    ContactError, ContactList, Contacts, Identifier, NAME_MAX_CHARS, TAGS_MAX, valid_name,
+};
 
 /// The lengths of the DID prefix in a generated name. The first that gives a free name is used.
 const NAME_DIGITS: [usize; 3] = [8, 16, 30];
@@ -50,7 +49,7 @@ impl Contacts {
         tags: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<bool, ContactError> {
         let (peer, tags) = (peer.into(), valid_tags(tags)?);
-        self.edit_dated(peer.did, move |list| {
+        self.edit(move |list| {
             if let Some(name) = list
                 .display_name(peer.did)
                 .filter(|_| list.name(peer.did).is_none() && !tags.is_empty())
@@ -72,28 +71,31 @@ impl Contacts {
         tags: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<bool, ContactError> {
         let tags = valid_tags(tags)?;
-        self.edit_dated(did, move |list| {
-            list.update(did, |it| it.tags.retain(|tag| !tags.contains(tag)))
-        })
-        .await
+        self.edit(move |list| list.update(did, |it| it.tags.retain(|tag| !tags.contains(tag))))
+            .await
     }
 }
 
 impl ContactList {
-    /// An account's tags, in alphabetical order.
+    /// An account's local tags, in alphabetical order.
     pub fn tags(&self, did: Did) -> Vec<String> {
         let tags = self.get(did).into_iter().flat_map(|it| &it.tags);
         tags.cloned().collect()
     }
 
-    /// The contacts that have this tag and are not blocked, ordered by DID.
+    /// The other accounts that have this tag, locally or in the team's directory, and are not blocked, ordered by DID.
     ///
     /// # Errors
     /// [`ContactError::BadTag`]
     pub fn tagged(&self, tag: &str) -> Result<Vec<Did>, ContactError> {
         let tag = valid_tag(tag)?;
-        let tagged = self.iter().filter(|it| it.tags.contains(&tag));
-        Ok(tagged.filter(|it| !it.blocked).map(|it| it.did).collect())
+        let local = self.iter().filter(|contact| contact.tags.contains(&tag));
+        let mut tagged = BTreeSet::from_iter(local.map(|contact| contact.did));
+        if let Some(team) = self.membership() {
+            tagged.extend(team.tagged(&tag));
+        }
+        tagged.retain(|&did| !self.is_own(did) && self.refuse_blocked(did).is_ok());
+        Ok(Vec::from_iter(tagged))
     }
 
     /// Whether an account still has the name that tagging gave it.
@@ -127,7 +129,7 @@ impl ContactList {
 }
 
 /// The hyphen keeps the name from hiding `self` or a DID prefix.
-pub(super) fn generated_name(tag: &str, did: Did, digits: usize) -> String {
+fn generated_name(tag: &str, did: Did, digits: usize) -> String {
     let tag: String = tag.chars().take(NAME_MAX_CHARS - 1 - digits).collect();
     format!("{tag}-{:.digits$}", did.to_string())
 }

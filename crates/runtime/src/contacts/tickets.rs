@@ -1,10 +1,10 @@
-//! Names that come with tickets: the inviter's own, and the one that it chose for its guest.
+//! The inviter's name, which comes with its tickets.
 //!
 //! The inviter's name ends the ticket's first URL, as [`NAME_PATH`] and the name in hexadecimal.
 //! Releases without names accept such a ticket, because a node also serves its routes below that
-//! path. The guest's name stays in the inviter's contacts until the invitation is redeemed.
+//! path. In an open network, it becomes a contact.
 //!
-//! Invariant: neither name changes a contact, or what any text resolved to before.
+//! Invariant: that changes no other contact, or what any text resolved to before.
 
 use overlane_core::Did;
 use overlane_core::ring::{TICKET_URL_MAX_BYTES, Ticket};
@@ -13,11 +13,20 @@ use overlane_peer::membership::folded_name;
 
 use super::list::valid_name;
 use super::{ContactError, ContactList, Contacts};
+use crate::membership::{Invitation, Membership, MembershipError, Name};
 
 /// The name that a ticket gives its node. It is unchecked text from another machine.
 pub fn ticket_name(ticket: &Ticket) -> Option<String> {
     let (_, name) = ticket.urls.first()?.rsplit_once(NAME_PATH)?;
     Some(String::from_utf8_lossy(&hex::decode(name).ok()?).into_owned())
+}
+
+/// Lets the name in an invitation lead to its issuer, which `membership` has just taken.
+pub(crate) fn name_inviter(membership: &mut Membership, invitation: &Invitation) {
+    let ticket = invitation.ticket();
+    if let Some(Ok(name)) = ticket_name(ticket).as_deref().map(valid_name) {
+        membership.name_inviter(ticket.did, &name);
+    }
 }
 
 /// Adds `name` to a ticket, unless its first URL has no room for it.
@@ -33,7 +42,7 @@ pub fn named_ticket(mut ticket: Ticket, name: Option<&str>) -> Ticket {
 
 impl Contacts {
     /// Names a ticket's node as the ticket suggests. Nothing changes if the node is already listed,
-    /// if the name identifies a contact or one of the `known` peers, or if it was published for another account.
+    /// if the name identifies a contact or one of the `known` peers, or a member.
     ///
     /// # Errors
     /// The name is invalid, the list is full, or it cannot be saved.
@@ -41,14 +50,8 @@ impl Contacts {
         let (Some(name), did) = (ticket_name(ticket), ticket.did) else {
             return Ok(false);
         };
-        self.edit(move |list| {
-            // The contact would move a published name without consent.
-            if list.imitates(&valid_name(&name)?, did) {
-                return Ok(());
-            }
-            list.suggest(&name, did, known).map(drop)
-        })
-        .await
+        self.edit(move |list| list.suggest(&name, did, known).map(drop))
+            .await
     }
 }
 
@@ -69,8 +72,8 @@ impl ContactList {
     pub fn name_for_tickets(&self) -> Option<String> {
         let configured = self
             .own_name()
-            .filter(|name| self.check_unpublished(name, self.own).is_ok());
-        if let Some((team, own)) = self.team().zip(self.own)
+            .filter(|name| !self.is_members(name, self.own));
+        if let Some((team, own)) = self.membership().zip(self.own)
             && let Some(held) = team.names().held_by(own)
             // The configured spelling keeps its capitals.
             && configured.is_none_or(|name| folded_name(name) != held.name)
@@ -101,15 +104,22 @@ impl ContactList {
 
     /// A name wins over `self` and over a DID prefix, so it could divert their messages too.
     pub(super) fn is_taken(&self, name: &str, did: Did, known: Vec<Did>) -> bool {
-        // The published name of a removed member is free, although it still resolves.
-        let is_local = self.refuse_published(name).is_ok();
-        let is_another = self
-            .resolve(name, known)
-            .is_ok_and(|other| other.did != did);
-        name.eq_ignore_ascii_case("self")
-            || self.check_unpublished(name, Some(did)).is_err()
-            || self.named(name).is_some_and(|contact| contact != did)
-            || (is_local && is_another)
+        let is_another = match self.resolve(name, known) {
+            Ok(other) => other.did != did,
+            Err(error) => !matches!(
+                error,
+                ContactError::Unknown { .. } | ContactError::Ambiguous { .. }
+            ),
+        };
+        name.eq_ignore_ascii_case("self") || is_another || self.is_members(name, Some(did))
+    }
+
+    /// Whether a member other than `did` has this name in the directory, or a look-alike.
+    fn is_members(&self, name: &str, did: Option<Did>) -> bool {
+        self.membership().is_some_and(|team| {
+            let checked = team.check_available(&Name::new(name), did, u64::MAX);
+            matches!(checked, Err(MembershipError::NameInUse { .. }))
+        })
     }
 }
 

@@ -77,7 +77,6 @@ impl Destination<'_> {
         let peer = match self {
             Self::Did(did) => return Ok(did),
             Self::Text(text) => {
-                node.contacts().log_doubt(text);
                 node.resolve(text)
                     .map_err(|error| DeliveryError::BadDestination {
                         code: error.code(),

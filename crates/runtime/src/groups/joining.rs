@@ -130,17 +130,19 @@ impl Members {
     }
 
     /// The tickets of the groups to which this node is invited, and which it has not joined. It asks the overlay's
-    /// owner, and in a team every member. Each has 1.5 seconds to answer, and reports up to 8 groups.
+    /// owner, and every named member that is not confined. Each has 1.5 seconds to answer, and reports up to 8 groups.
     ///
     /// # Errors
     /// The group store has failed, or the node has shut down.
     pub async fn group_invitations(&self) -> Result<Vec<GroupTicket>, GroupsError> {
         self.ready().await;
         let mut asked = self.possible_hosts();
-        if !self.0.contacts().list().has_published_names() {
+        if let Some(team) = self.0.membership() {
             // The other members may be a fleet of devices on metered lines.
-            let owner = self.0.membership().map(|membership| membership.owner());
-            asked.retain(|&member| Some(member) == owner);
+            let is_colleague = |member| team.name_of(member).is_some() && !team.confines(member);
+            asked.retain(|&member| member == team.owner() || is_colleague(member));
+        } else {
+            asked.clear();
         }
         let mut search = TicketSearch::for_any(asked).ok_or(GroupsError::BadName)?;
         let groups = &self.0.parts().groups;

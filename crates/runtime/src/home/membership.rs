@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::{EditableHome, Home, HomeError, Settings, Sources};
 use crate::NodeError;
-use crate::contacts::{ContactList, save_guests};
+use crate::contacts::{ContactList, name_inviter, release_owner_name, save_guests};
 use crate::membership::{
     Choice, Invitation, MemberStatus, Membership, MembershipError, MembershipStore, Openness,
     RecoveryKey, at_start, new_recovery_key, or_founded, refuse_restored_founder, saved_members,
@@ -146,7 +146,8 @@ impl Home {
         let node = (settings.config.network, self.account_key()?.0.did());
         let home = self.lock_for_editing()?;
         let current = self.membership(settings)?;
-        let next = Membership::invited(current.as_ref(), node, invitation, now_ms)?;
+        let mut next = Membership::invited(current.as_ref(), node, invitation, now_ms)?;
+        name_inviter(&mut next, invitation);
         refuse_restored_founder(self, current.as_ref())?;
         // A founder that has lost its file may have members that it does not know of.
         if settings.config.overlay_owner == Some(node.1) && !self.membership_path().exists() {
@@ -186,7 +187,9 @@ impl Home {
         self.end_founding()?;
         write_value(&self.config_path(), None, "open", Some(false.into()))?;
         save_guests(&home)?;
-        crate::contacts::release_owner_name(&home, owner)?;
+        if owner != own {
+            release_owner_name(&home, owner)?;
+        }
         save_locally(&self.confined_path(), None)?;
         home.save_file(&self.membership_path(), None)?;
         write_value(&self.config_path(), Some("overlay"), "owner", None)?;
@@ -240,15 +243,13 @@ impl Home {
         Ok(key)
     }
 
-    /// Revokes or closes the invitations of a restored home, which may have been used since the backup. Its contacts
-    /// may be outdated too.
+    /// Revokes or closes the invitations of a restored home, which may have been used since the backup.
     pub(super) fn revoke_invitations(&self) -> Result<(), HomeError> {
         // An unreadable file stops the node from starting, so it admits nobody either.
         let Ok(Some(mut membership)) = self.read_membership() else {
             return Ok(());
         };
         save_guests(self)?;
-        crate::contacts::mark_restored(self, &membership)?;
         membership.close_invitations();
         self.write_membership(&membership)
     }

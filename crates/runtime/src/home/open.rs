@@ -227,7 +227,6 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
         .web(config.http.web())
         .links_discover(config.links_discover)
         .accept(config.accept)
-        .publish_names(config.publishes_names)
         .relay(config.relaying.enabled)
         .relay_limit(config.relaying.quota)
         .hold_mail(config.holds_mail)

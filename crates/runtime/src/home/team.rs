@@ -17,8 +17,6 @@ const COPIES_KEY: &str = "inbox.copies";
 /// Room for a message of the largest size.
 const COPIES: u64 = 4_096;
 
-const NAMES_KEY: &str = "overlay.names";
-
 /// Whether the operator has set a key, which a team then leaves as it is.
 fn is_chosen(settings: Option<&Settings>, key: &str) -> bool {
     settings.into_iter().flat_map(Settings::all).any(|setting| {
@@ -27,14 +25,13 @@ fn is_chosen(settings: Option<&Settings>, key: &str) -> bool {
 }
 
 impl Home {
-    /// The keys and values that make a private overlay a team, without the mail settings that the operator has chosen.
+    /// The keys and values of a team's mail settings, without those that the operator has chosen.
     pub fn team_settings(&self, sources: &Sources) -> Vec<(&'static str, String)> {
         let settings = self.settings(sources).ok();
         [(LIFETIME_KEY, LIFETIME_MS), (COPIES_KEY, COPIES)]
             .into_iter()
             .filter(|(key, _)| !is_chosen(settings.as_ref(), key))
             .map(|(key, value)| (key, value.to_string()))
-            .chain([(NAMES_KEY, true.to_string())])
             .collect()
     }
 
@@ -55,7 +52,6 @@ impl Home {
         for (key, is_set) in [
             (LIFETIME_KEY, config.inbox_lifetime_ms == LIFETIME_MS),
             (COPIES_KEY, config.inbox_copies == COPIES),
-            (NAMES_KEY, config.publishes_names),
         ] {
             if let Some((table, name)) = key.split_once('.').filter(|_| is_set) {
                 write_value(&self.config_path(), Some(table), name, None)?;
@@ -116,7 +112,6 @@ pub(crate) async fn prepare(
         Some(TeamChange::Founded) => apply_default_team(&mut builder),
         Some(TeamChange::Ended) => {
             builder.overlay.choice.owner = None;
-            builder.overlay.publishes_names = false;
         }
         None => {}
     }
@@ -134,12 +129,11 @@ pub(crate) fn apply_default_team(builder: &mut NodeBuilder) {
     if !is_chosen(settings, COPIES_KEY) && builder.setup.copies_max == 0 {
         builder.setup.copies_max = COPIES;
     }
-    builder.overlay.publishes_names |= !is_chosen(settings, NAMES_KEY);
 }
 
 impl NodeBuilder {
-    /// Makes this node the owner of a team, as `overlane start --team` does: a [private](Self::private) overlay that
-    /// [publishes names](Self::publish_names), and holds its members' mail for a week.
+    /// Makes this node the owner of a team, as `overlane start --team` does: only invited accounts can link to it,
+    /// they know each other by name, and it holds its members' mail for a week.
     ///
     /// A home saves this when the node starts, so it is also a team under the daemon. Mail settings in its
     /// `config.toml` stay, and later calls on the builder override the team's for this run.
@@ -148,7 +142,7 @@ impl NodeBuilder {
     /// # use overlane_runtime::NodeBuilder;
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let hub = NodeBuilder::in_memory()?.team().name("hub").spawn().await?;
-    /// assert!(hub.members().publishes_names());
+    /// assert!(hub.members().membership().is_some_and(|team| team.is_owner()));
     /// # Ok(()) }
     /// ```
     pub fn team(mut self) -> Self {
@@ -160,7 +154,9 @@ impl NodeBuilder {
             self = self.inbox_copies(COPIES);
         }
         self.is_team = true;
-        self.private().publish_names(true)
+        self.overlay.is_own = true;
+        self.overlay.choice.openness = Openness::Closed;
+        self
     }
 }
 

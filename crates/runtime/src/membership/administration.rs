@@ -69,7 +69,7 @@ impl Administration {
             .await
     }
 
-    /// As [`Members::remove`], but this node's invitations stay valid for other accounts.
+    /// As [`Members::remove`], but the invitation that admitted it stays valid for other accounts.
     pub async fn remove_keeping_invitation(&self, account: Did) -> Result<(), NodeError> {
         self.edit(move |membership, signer, now_ms| {
             membership.remove_keeping_invitation(account, signer, now_ms)
@@ -151,7 +151,11 @@ impl Administration {
         let was_ready = self.waits.readiness().is_ready;
         match self.edit_now(change.clone()).await {
             // While this node was off, the account may have joined, or this node may have been appointed.
-            Err(MembershipError::UnknownMember(_) | MembershipError::NotOwner(_)) if !was_ready => {
+            Err(
+                MembershipError::UnknownMember(_)
+                | MembershipError::NotOwner(_)
+                | MembershipError::NameInUse { .. },
+            ) if !was_ready => {
                 self.waits.ready().await;
                 Ok(self.edit_now(change).await?)
             }

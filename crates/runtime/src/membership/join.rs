@@ -71,7 +71,7 @@ impl Node {
         self.stay_linked(invitation.ticket(), is_member).await
     }
 
-    pub(super) async fn name_from(&self, ticket: &Ticket) {
+    async fn name_from(&self, ticket: &Ticket) {
         if let Err(error) = self
             .contacts()
             .add_from(ticket, self.inspect().known_peers())

@@ -1,6 +1,6 @@
 //! The members of a private overlay, with what this node knows about each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use overlane_core::Did;
@@ -9,7 +9,7 @@ use overlane_peer::Peer;
 
 use super::sightings::{Sighting, Sightings};
 use super::{Denied, InvitationId, Membership, MembershipError, RefusedNode};
-use crate::contacts::{ContactError, ContactList};
+use crate::contacts::ContactList;
 use crate::runtime::Clock;
 use crate::{Node, NodeError};
 
@@ -38,7 +38,7 @@ pub struct MemberStatus {
     pub is_removed: bool,
     /// When it was admitted or removed, in milliseconds of Unix time; 0 for a founder.
     pub since_ms: u64,
-    /// Its contact name.
+    /// Its [contact name or published name](ContactList::display_name).
     pub name: Option<String>,
     /// Its [published name](ContactList::published_name).
     pub published_name: Option<String>,
@@ -50,15 +50,18 @@ pub struct MemberStatus {
     pub answers: Option<bool>,
     /// The name that it gave itself when it last dialled this node.
     pub claimed_name: Option<String>,
-    /// Why its contact name is [in doubt](crate::contacts::NameDoubt): `claimed`, `contested`, `disputed` or
-    /// `shadowing`.
-    pub name_doubt: Option<&'static str>,
-    /// The ticket that it proved when it last dialled this node. Only the members of a shared one keep doing so.
+    /// The name that it shares with another member, and that leads to neither until one is renamed.
+    pub contested_name: Option<String>,
+    /// The shared ticket that admitted it.
     pub ticket: Option<InvitationId>,
     /// For a removed member, this node's invitations with which it can join again under a new account.
     pub open_invitations: Vec<InvitationId>,
-    /// Its tags as a contact.
+    /// Its tags in the directory and as a contact, in alphabetical order.
     pub tags: Vec<String>,
+    /// Those that it has as a contact of this node.
+    pub local_tags: Vec<String>,
+    /// Whether it accepts messages only from the owner and the administrators.
+    pub is_confined: bool,
     /// Whether it has a direct link to this node, or is this node.
     pub is_linked: bool,
     /// Whether it is online: linked, heard from in the last 10 seconds, or answering a [ping](Members::ping). It is
@@ -150,17 +153,6 @@ impl Members {
         Ok(refused)
     }
 
-    /// Like [`resolve`](Self::resolve), for an account that is to be removed. It refuses a contact's name that is published for
-    /// another account, because a warning would come too late.
-    ///
-    /// # Errors
-    /// Those of [`Node::resolve`], and [`ContactError::NameMoved`].
-    pub async fn resolve_for_removal(&self, text: &str) -> Result<Did, ContactError> {
-        let account = self.resolve(text).await?.did;
-        self.0.contacts().list().refuse_conflict(text)?;
-        Ok(account)
-    }
-
     pub(super) fn warn_of_open_invitations(&self, removed: Did) {
         let mut members = self.list_without_backlog().into_iter().flatten();
         let member = members.find(|member| member.did == removed);
@@ -185,8 +177,8 @@ impl Members {
         Ok(other_members(&membership, &self.0.contacts().list()))
     }
 
-    /// The contacts with this tag, without blocked accounts and removed members, ordered by DID. It
-    /// also works in an open network.
+    /// The other accounts with this tag, in the directory or as contacts, without blocked accounts and removed
+    /// members, ordered by DID. It also works in an open network.
     ///
     /// # Errors
     /// The tag is invalid.
@@ -227,17 +219,13 @@ fn listed(membership: &Membership) -> impl Iterator<Item = Did> {
     std::iter::once(owner).chain(entries.map(|it| it.0).filter(move |&it| it != owner))
 }
 
-/// The open invitations that have admitted `account`, or that it has `proved`.
-fn open_invitations(
-    membership: &Membership,
-    account: Did,
-    proved: Option<InvitationId>,
-) -> Vec<InvitationId> {
+/// The open invitations that have admitted `account`.
+fn open_invitations(membership: &Membership, account: Did) -> Vec<InvitationId> {
     membership
         .invitations()
         .iter()
         .filter(|issued| issued.check(Clock::wall_ms()).is_ok())
-        .filter(|issued| issued.admitted.contains(&account) || Some(issued.id()) == proved)
+        .filter(|issued| issued.admitted.contains(&account))
         .map(|issued| issued.id())
         .collect()
 }
@@ -250,14 +238,15 @@ fn statuses(
     is_hub: bool,
 ) -> Vec<MemberStatus> {
     let owner = membership.owner();
-    let doubts = contacts.name_doubts();
     let admits_alone = membership.admins().next().is_none();
     let status = |did: Did| {
         let (standing, seen) = (membership.roster().entry(did), seen.remove(&did));
         let is_removed = did != owner && standing.is_some_and(|it| it.removed);
-        let ticket = seen
-            .as_ref()
-            .and_then(|seen| seen.ticket.as_ref()?.parse().ok());
+        let entry = membership.names().entry(did);
+        let held = entry.and_then(|entry| membership.names().find(&entry.name));
+        let contested = held.filter(|held| held.rival.is_some() && !is_removed);
+        let mut tags = BTreeSet::from_iter(contacts.tags(did));
+        tags.extend(membership.tags_of(did).map(str::to_owned));
         // A member that an administrator has admitted may dial only that node.
         let would_dial = seen.as_ref().map_or(admits_alone, |seen| {
             !seen.is_awaited && (admits_alone || seen.version.is_some())
@@ -276,20 +265,22 @@ fn statuses(
             did,
             is_removed,
             since_ms: standing.map_or(0, |it| it.since_ms),
-            name: contacts.name(did).map(str::to_owned),
+            name: contacts.display_name(did),
             published_name: contacts.published_name(did),
             moved_name: contacts.moved_name(did),
             is_own: did == membership.account(),
             answers: None,
             claimed_name: seen.as_ref().and_then(|seen| seen.claimed_name.clone()),
-            name_doubt: doubts.get(&did).map(|doubt| doubt.name()),
-            ticket,
+            contested_name: contested.map(|held| held.name.clone()),
+            ticket: entry.and_then(|entry| entry.enrolment.ticket),
             open_invitations: if is_removed {
-                open_invitations(membership, did, ticket)
+                open_invitations(membership, did)
             } else {
                 Vec::new()
             },
-            tags: contacts.tags(did),
+            tags: Vec::from_iter(tags),
+            local_tags: contacts.tags(did),
+            is_confined: membership.confines(did),
             is_linked: !is_removed && seen.as_ref().is_some_and(|seen| seen.is_linked),
             is_online,
             last_seen_ms: seen.as_ref().map(|it| it.seen_ms),

@@ -16,7 +16,6 @@
 //! ```
 
 mod administration;
-mod guests;
 mod join;
 mod join_status;
 mod members;
@@ -25,7 +24,6 @@ mod presence;
 mod ready;
 mod refusals;
 mod registrar;
-mod renewals;
 mod reverts;
 mod sightings;
 mod start;
@@ -34,6 +32,7 @@ mod tickets;
 use std::sync::Arc;
 use std::time::Duration;
 
+use overlane_core::identity::Signer;
 use overlane_core::{Coded, Did};
 use zeroize::Zeroizing;
 
@@ -42,6 +41,7 @@ pub use join_status::{JoinStatus, check_ticket};
 pub(crate) use members::other_members;
 pub(crate) use members::saved_members;
 pub use members::{MemberStatus, Members};
+pub use names::{Import, Replacement};
 pub use overlane_core::overlay::{
     ADMINS_MAX, Anchor, Charter, Invitation, InvitationId, MEMBERS_MAX, NotARecoveryKey, OverlayId,
     RecoveryKey, Roster, Standing,
@@ -49,7 +49,7 @@ pub use overlane_core::overlay::{
 pub use overlane_host::lifecycle::SetAsideMail;
 pub use overlane_peer::membership::{
     Denied, INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation, Membership,
-    MembershipError, Mismatch, NAME_PINS_MAX, PublishedName, PublishedNames,
+    MembershipError, Mismatch, NAME_PINS_MAX, Name, PublishedName, PublishedNames,
 };
 pub(crate) use ready::{await_name, awaits_name};
 pub use refusals::{REFUSALS_MAX, RefusedNode};
@@ -99,12 +99,12 @@ pub struct InviteOptions {
     pub uses: u32,
     /// Where the invited node reaches this one; [its own URLs](crate::Inspect::urls) if empty. The node [advertises](crate::servers::Servers::advertise) others.
     pub urls: Vec<String>,
-    /// The contact name for the first account that it admits, unless that name is taken by then.
+    /// The name in the team's directory for the first account that it admits.
     pub name: Option<String>,
-    /// Whether it stays valid when an account that it admitted is removed, as for a fleet.
+    /// Whether it outlasts the removal of an account that it admitted, as for a fleet. With tags, such a removal
+    /// closes it until it is [extended](Members::extend_invitation).
     pub shared: bool,
-    /// The tags for every account that it admits, which becomes a contact of this node as with
-    /// [`Contacts::tag`](crate::contacts::Contacts::tag). They are not part of the ticket.
+    /// The tags in the team's directory for every account that it admits. They are not part of the ticket's text.
     pub tags: Vec<String>,
     /// Whether the nodes that join with it accept messages only from the owner and the
     /// administrators.
@@ -147,7 +147,7 @@ impl InviteOptions {
         self
     }
 
-    /// Sets the contact name for the first account that it admits.
+    /// Sets the name for the first account that it admits.
     #[must_use]
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
@@ -182,16 +182,12 @@ pub(crate) struct OverlaySettings {
     store: Option<Box<dyn MembershipStore>>,
     pub(crate) choice: Choice,
     pub(crate) is_own: bool,
-    pub(crate) publishes_names: bool,
 }
 
 impl NodeBuilder {
-    /// Makes this node the owner of a private overlay. The choice is saved in the membership store,
-    /// so the node stays private at later starts.
-    pub fn private(mut self) -> Self {
-        self.overlay.is_own = true;
-        self.overlay.choice.openness = Openness::Closed;
-        self
+    /// Another name for [`team`](Self::team).
+    pub fn private(self) -> Self {
+        self.team()
     }
 
     /// Whether anyone who knows a URL in this node's network can join it and send to this node. The node also needs
@@ -250,7 +246,7 @@ impl Node {
     /// ```
     /// # use overlane_runtime::{Node, NodeBuilder, membership::InviteOptions};
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let hub = NodeBuilder::in_memory()?.private().name("hub").spawn().await?;
+    /// let hub = NodeBuilder::in_memory()?.team().name("hub").spawn().await?;
     /// let ticket = hub.invite(InviteOptions::default().uses(5).tag("pumps")).await?.to_string();
     ///
     /// let pump = overlane_runtime::testing::node().await?;
@@ -263,19 +259,33 @@ impl Node {
     /// A cancelled call may leave an invitation that nobody has, until it expires. A repeat issues another.
     ///
     /// # Errors
-    /// [`NodeError::Membership`]: this node may not invite, or the options are invalid.
-    /// [`NodeError::Contacts`]: the name or a tag is invalid or cannot be saved, or the name cannot be published.
+    /// [`NodeError::Membership`]: this node may not invite, the options are invalid, or the name is not available.
+    /// [`NodeError::Contacts`]: the name or a tag is invalid.
     pub async fn invite(&self, options: InviteOptions) -> Result<Invitation, NodeError> {
         let name = options.name.as_deref().map(valid_name).transpose()?;
+        let name = name.as_deref().map(Name::new);
         let tags = valid_tags(&options.tags)?;
-        let has_urls = !options.urls.is_empty();
-        let ticket = self.ticket_at(options.urls)?;
-        if let Some(name) = name
-            .as_ref()
-            .filter(|_| self.parts().registrar.is_publishing())
-        {
-            self.contacts().make_available(name, None).await?;
-        }
+        let InviteOptions { uses, shared, .. } = options;
+        self.issue(&options, move |team, invitation, _, now_ms| {
+            team.invite(invitation, uses, now_ms)?;
+            if shared {
+                team.share_invitation(invitation.id())?;
+            }
+            team.label_invitation(invitation.id(), name.clone(), tags.clone(), now_ms)
+        })
+        .await
+    }
+
+    /// Makes an invitation with the URLs, lifetime and confinement in `options`, which `record` adds to the membership.
+    async fn issue(
+        &self,
+        options: &InviteOptions,
+        record: impl Fn(&mut Membership, &Invitation, &Signer, u64) -> Result<(), MembershipError>
+        + Clone
+        + Send
+        + 'static,
+    ) -> Result<Invitation, NodeError> {
+        let ticket = self.ticket_at(options.urls.clone())?;
         let now_ms = Clock::wall_ms();
         let lifetime_ms = u64::try_from(options.lifetime.as_millis()).unwrap_or(u64::MAX);
         let seed = Zeroizing::new(self.parts().identity.nonce());
@@ -284,19 +294,9 @@ impl Node {
         let issued = invitation.clone();
         self.members()
             .administration()
-            .edit(move |membership, _, _| {
-                membership.invite(&issued, options.uses, now_ms)?;
-                match options.shared {
-                    true => membership.share_invitation(issued.id()),
-                    false => Ok(()),
-                }
-            })
+            .edit(move |team, signer, _| record(team, &issued, signer, now_ms))
             .await?;
-        if name.is_some() || !tags.is_empty() {
-            let contacts = self.contacts();
-            contacts.expect_guests(invitation.id(), name, tags).await?;
-        }
-        if has_urls {
+        if !options.urls.is_empty() {
             self.inspect()
                 .servers()
                 .advertise_ticket(invitation.ticket())
@@ -355,22 +355,19 @@ impl Members {
     }
 
     /// The first step of [`Node::join_ticket`]: saves the invitation for the next dial to its owner.
-    /// A name in it becomes a contact, as with [`add_from`](crate::contacts::Contacts::add_from).
     ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn accept_invitation(&self, invitation: &Invitation) -> Result<(), NodeError> {
         self.0.parts().registrar.accept(invitation.clone()).await?;
-        self.0.name_from(invitation.ticket()).await;
         Ok(())
     }
 
     /// As the owner or an administrator, removes a member and revokes the invitation that admitted
-    /// it, unless that is shared. Each member closes its links to it on learning of this.
+    /// it. A shared one is closed instead if it gives tags, and otherwise stays open. Each member closes its links to it on learning of this.
     ///
     /// The log names each invitation that [stays open](MemberStatus::open_invitations). Servers
-    /// [set aside](Administration::set_aside_mail) the member's uncollected mail. To remove a member by its name,
-    /// use [`resolve_for_removal`](Self::resolve_for_removal).
+    /// [set aside](Administration::set_aside_mail) the member's uncollected mail.
     ///
     /// # Errors
     /// [`NodeError::Membership`]
@@ -382,24 +379,14 @@ impl Members {
         Ok(())
     }
 
-    /// Revokes an invitation, or ends its [adoption](Members::adopt_invitation). The accounts that it admitted
-    /// stay members.
+    /// Revokes an invitation. The accounts that it admitted stay members.
     ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn revoke_invitation(&self, id: InvitationId) -> Result<(), NodeError> {
         let registrar = &self.0.parts().registrar;
-        let revoked = registrar
+        Ok(registrar
             .edit(move |membership, _| membership.revoke(id))
-            .await;
-        let was_adopted = self.0.contacts().end_adoption(id).await?;
-        match revoked {
-            Err(MembershipError::UnknownInvitation(_) | MembershipError::NotOwner(_))
-                if was_adopted =>
-            {
-                Ok(())
-            }
-            revoked => Ok(revoked?),
-        }
+            .await?)
     }
 }

@@ -1,130 +1,282 @@
-//! Publishes the owner's names for its members, and changes or accepts single names.
+//! Changes the team's directory, and keeps it complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use overlane_core::Did;
-use overlane_core::overlay::NameEntry;
 use tokio::time::{sleep, timeout};
 
-use super::{Members, MembershipError, Registrar};
-use crate::contacts::{ContactError, name_entry, valid_name};
+use super::{
+    Invitation, InviteOptions, Members, Membership, MembershipError, Name, Registrar, SetAsideMail,
+};
+use crate::NodeError;
+use crate::contacts::{ContactError, ContactList, valid_name, valid_tags};
 use crate::runtime::{Clock, WeakDriver};
-use crate::{NodeBuilder, NodeError};
 
 /// The pause after a publication, in which a burst of admissions gathers. It is also the first delay of a retry.
 const PAUSE: Duration = Duration::from_millis(100);
 
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-impl NodeBuilder {
-    /// Whether this node, while it owns a private overlay, publishes its contact names for the members. They can then
-    /// use those names wherever an address is expected. The default is not to.
+/// The result of [`Members::replace`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Replacement {
+    /// The ticket for the new machine. It is confining if the old one was confined.
+    pub invitation: Invitation,
+    /// The name that it gives.
+    pub name: String,
+    /// The tags that it gives.
+    pub tags: Vec<String>,
+    /// The old machine's uncollected mail, which the servers have set aside.
+    pub set_aside_mail: SetAsideMail,
+    /// The messages to the old machine in this node's outbox; `None` if the outbox was not read.
+    pub backlog: Option<u64>,
+    /// The local names of this node's groups that the old machine owned. They must be created again.
+    pub groups: Vec<String>,
+}
+
+/// The result of [`Members::import`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Import {
+    /// The members whose contacts are now in the directory.
+    pub imported: Vec<Did>,
+    /// Those whose name is not available there, or that would have too many tags. They stay contacts.
+    pub skipped: Vec<Did>,
+}
+
+/// # The directory
+/// Each change is durable on return. It fails with [`NodeError::Membership`] unless this node is the owner or an
+/// administrator and the account is a member, and with [`NodeError::Contacts`] for an invalid name or tag.
+impl Members {
+    /// Gives a member or this node a name. A removed member loses that name.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let hub = overlane_runtime::NodeBuilder::in_memory()?.private().publish_names(true).spawn().await?;
+    /// let hub = overlane_runtime::NodeBuilder::in_memory()?.team().spawn().await?;
     /// hub.members().rename(hub.did(), "office").await?;
     /// assert_eq!(hub.resolve("office")?.did, hub.did());
-    /// assert_eq!(hub.contacts().list().display_name(hub.did()).as_deref(), Some("office"));
     /// # Ok(()) }
     /// ```
-    pub fn publish_names(mut self, publishes: bool) -> Self {
-        self.overlay.publishes_names = publishes;
-        self
-    }
-}
-
-impl Members {
-    /// Whether this node is the owner, and [publishes names](NodeBuilder::publish_names).
-    pub fn publishes_names(&self) -> bool {
-        self.0.parts().registrar.is_publishing()
-    }
-
-    /// As the owner, gives a member or itself a published name. It is also the member's contact name here. A removed
-    /// member loses that name.
     ///
     /// # Errors
-    /// This node does not [publish names](NodeBuilder::publish_names), the account is no member, or the name is
-    /// invalid, in use or like one in use.
+    /// Also if the name is in use, looks like one in use, or is promised by an invitation.
     pub async fn rename(&self, member: Did, name: &str) -> Result<(), NodeError> {
-        self.await_member(member).await;
-        let (registrar, contacts) = (&self.0.parts().registrar, self.0.contacts());
-        let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
-        if !membership.is_owner() {
-            return Err(MembershipError::OwnerOnly(membership.owner()).into());
-        }
-        if !registrar.is_publishing() {
-            return Err(ContactError::NamesOff.into());
-        }
-        membership
-            .check(member)
-            .map_err(|_| MembershipError::UnknownMember(member))?;
-        let (name, list) = (valid_name(name)?, contacts.list());
-        contacts.make_available(&name, Some(member)).await?;
-        let latest_ms = list
-            .published_ms(member)
-            .max(list.named_ms(member))
-            .max(membership.roster().latest_ms());
-        let changed_ms = Clock::wall_ms().max(latest_ms.saturating_add(1));
-        let entry = name_entry(member, Some(&name), changed_ms);
-        if member != self.0.did() {
-            contacts.rename_member(member, name, changed_ms).await?;
-        }
-        Ok(registrar.publish(vec![entry]).await?)
+        let name = Name::new(&valid_name(name)?);
+        self.edit_directory(move |team, signer, now_ms| team.rename(member, &name, signer, now_ms))
+            .await
     }
 
-    /// Accepts that a published name has [moved](ContactError::NameMoved), and returns the account that it now leads
-    /// to. A contact of that name is renamed, unless a person has added it. For any other published name, it changes
-    /// nothing.
+    /// Gives a member tags.
+    ///
+    /// # Errors
+    /// Also if it would have more than [`TAGS_MAX`](crate::contacts::TAGS_MAX).
+    pub async fn tag(
+        &self,
+        member: Did,
+        tags: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<(), NodeError> {
+        let tags = valid_tags(tags)?;
+        self.edit_directory(move |team, signer, now_ms| team.tag(member, &tags, signer, now_ms))
+            .await
+    }
+
+    /// Takes tags from a member. Its local tags as a contact stay.
+    ///
+    /// # Errors
+    /// Those of every change.
+    pub async fn untag(
+        &self,
+        member: Did,
+        tags: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<(), NodeError> {
+        let tags = valid_tags(tags)?;
+        self.edit_directory(move |team, signer, now_ms| team.untag(member, &tags, signer, now_ms))
+            .await
+    }
+
+    /// [Removes](Self::remove) a member, and issues a ticket with its name, tags and confinement. Members follow the
+    /// name to the machine that joins with it. Only the lifetime and the URLs of `options` count. With
+    /// `keeps_invitation`, the ticket that admitted the member stays valid for others.
+    ///
+    /// # Cancel safety
+    /// Until the new machine has joined, a repeat issues another ticket and revokes the earlier one.
+    ///
+    /// # Errors
+    /// Also if the member has no name in the directory. Nothing has changed then.
+    pub async fn replace(
+        &self,
+        member: Did,
+        options: InviteOptions,
+        keeps_invitation: bool,
+    ) -> Result<Replacement, NodeError> {
+        self.ready().await;
+        let team = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        let entry = team.names().entry(member);
+        let entry = entry.ok_or(MembershipError::Unlisted(member))?;
+        let options = options.confined(entry.enrolment.is_confined);
+        let invitation = self
+            .0
+            .issue(&options, move |team, invitation, signer, now_ms| {
+                team.replace(member, invitation, keeps_invitation, signer, now_ms)
+            });
+        let invitation = invitation.await?;
+        self.warn_of_open_invitations(member);
+        // The ticket cannot be retrieved again, so no failed store may keep it from the caller.
+        let mail = self.administration().set_aside_mail(member).await;
+        let groups = self.0.groups().await.unwrap_or_default().into_iter();
+        let mut members = self.list().await.unwrap_or_default().into_iter();
+        Ok(Replacement {
+            invitation,
+            name: entry.name.clone(),
+            tags: entry.tags().map(str::to_owned).collect(),
+            set_aside_mail: mail.unwrap_or_default(),
+            backlog: members
+                .find(|listed| listed.did == member)
+                .and_then(|listed| listed.backlog),
+            groups: groups
+                .filter(|group| group.owner == member)
+                .map(|group| group.name)
+                .collect(),
+        })
+    }
+
+    /// Publishes the names and tags that this node's contacts have for members, and those of its tickets from
+    /// earlier releases. A member keeps a name that the directory has. The contacts that the directory then repeats
+    /// are dropped.
+    ///
+    /// # Errors
+    /// Also if the contacts cannot be saved. A repeat completes the import.
+    pub async fn import(&self) -> Result<Import, NodeError> {
+        self.ready().await;
+        let list = self.0.contacts().list();
+        let contacts = std::sync::Arc::clone(&list);
+        self.edit_directory(move |team, signer, now_ms| {
+            team.require_governor()?;
+            import_tickets(team, &contacts, now_ms);
+            for contact in contacts.iter() {
+                let Some(name) = contact.name.as_deref().map(Name::new) else {
+                    continue;
+                };
+                match team.import(
+                    contact.did,
+                    &name,
+                    &contacts.tags(contact.did),
+                    signer,
+                    now_ms,
+                ) {
+                    Err(error @ (MembershipError::Signing(_) | MembershipError::Backlog)) => {
+                        return Err(error);
+                    }
+                    // Any other error has changed nothing, and shows in the result.
+                    _ => {}
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        let team = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        let mut import = Import::default();
+        for contact in list.iter().filter(|contact| contact.name.is_some()) {
+            let is_listed = team.names().entry(contact.did).is_some_and(|entry| {
+                !entry.name.is_empty() && contact.tags.iter().all(|tag| entry.has_marked(tag))
+            });
+            match team.check(contact.did) {
+                Ok(()) if is_listed => import.imported.push(contact.did),
+                Ok(()) => import.skipped.push(contact.did),
+                Err(_) => {}
+            }
+        }
+        self.0
+            .contacts()
+            .finish_import(import.imported.clone())
+            .await?;
+        Ok(import)
+    }
+
+    /// Agrees to follow the moves of names that administrators order. Only a node that joined with an earlier release
+    /// needs this, and only once.
+    ///
+    /// # Errors
+    /// The node is in no team, or the change cannot be saved.
+    pub async fn follow_moves(&self) -> Result<(), NodeError> {
+        let agreed = self.0.parts().registrar.edit(|membership, _| {
+            membership.follow_moves();
+            Ok(())
+        });
+        Ok(agreed.await?)
+    }
+
+    /// Accepts that a name has [moved](ContactError::NameMoved), agrees to [follow moves](Self::follow_moves), and
+    /// returns the account that has the name. A contact that it has moved from becomes `NAME-old`.
     ///
     /// # Errors
     /// No member has that name, or the change cannot be saved.
     pub async fn accept_name(&self, name: &str) -> Result<Did, NodeError> {
         super::await_name(&self.0, name).await;
-        let (membership, name) = (
-            self.0.membership().ok_or(MembershipError::NotPrivate)?,
-            valid_name(name)?,
-        );
+        let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        let name = valid_name(name)?;
         let Some(account) = membership.names().find(&name).map(|held| held.account) else {
             let hint = "no member has this published name".to_owned();
             return Err(ContactError::Unknown { text: name, hint }.into());
         };
         let accepted = self.0.parts().registrar.edit(move |membership, _| {
             membership.accept_name(account);
+            membership.follow_moves();
             Ok(())
         });
         accepted.await?;
         self.0.contacts().yield_name(name).await?;
         Ok(account)
     }
+
+    /// Another administrator may have changed the directory while this node was off.
+    async fn edit_directory(
+        &self,
+        change: impl super::administration::Change,
+    ) -> Result<(), NodeError> {
+        if self.0.membership().is_some_and(|team| team.follows_names()) {
+            self.ready().await;
+        }
+        self.administration().edit(change).await
+    }
+}
+
+fn import_tickets(team: &mut Membership, contacts: &ContactList, now_ms: u64) {
+    for issued in team.invitations().to_vec() {
+        let local = contacts.local_terms(issued.id());
+        if issued.is_private || !local.1.is_empty() {
+            let name = local.0.map(Name::new).or(issued.name.clone());
+            let is_available = |name: &Name| {
+                issued.name.as_ref() == Some(name)
+                    || team.check_available(name, None, now_ms).is_ok()
+            };
+            let name = name.filter(is_available);
+            if let Err(error) = team.label_invitation(issued.id(), name, local.1.to_vec(), now_ms) {
+                tracing::warn!(id = %issued.id(), %error, "cannot import an invitation");
+            }
+        }
+    }
 }
 
 impl Registrar {
-    pub(super) fn is_publishing(&self) -> bool {
-        self.publishes_names()
-            && self
-                .gate()
-                .current()
-                .is_some_and(|membership| membership.is_owner())
-    }
-
-    /// Keeps the published names in step with the contacts. It never returns.
-    pub(super) async fn keep_names_published(&self, driver: WeakDriver) {
+    /// Signs what the directory lacks, while this node governs. It never returns.
+    pub(super) async fn maintain_directory(&self, driver: WeakDriver) {
         let mut retry = PAUSE;
         loop {
             let mut is_complete = true;
-            if self.is_publishing() {
+            if self.gate().governs(self.identity().did()) {
                 is_complete = self
-                    .publish_contacts(&driver)
+                    .complete_directory(&driver)
                     .await
                     .unwrap_or_else(|error| {
-                        tracing::warn!(%error, "cannot publish the members' names; will retry");
+                        tracing::warn!(%error, "cannot update the directory; will retry");
                         false
                     });
                 sleep(PAUSE).await;
             }
-            let woken = self.contacts().names_due().notified();
+            let woken = self.directory_due().notified();
             if is_complete {
                 woken.await;
             } else if timeout(retry, woken).await.is_err() {
@@ -136,16 +288,24 @@ impl Registrar {
     }
 
     /// Returns whether the key of every linked member is published. One is known soon after its link opens.
-    async fn publish_contacts(&self, driver: &WeakDriver) -> Result<bool, NodeError> {
-        self.contacts().regain_renames().await?;
-        let membership = self.gate().current().ok_or(MembershipError::NotPrivate)?;
-        let mut entries = self.contacts().list().entries_to_publish(&membership);
-        let mut keyless = Vec::from_iter(entries.iter().map(|entry| entry.account));
+    async fn complete_directory(&self, driver: &WeakDriver) -> Result<bool, NodeError> {
+        let team = self.gate().current().ok_or(MembershipError::NotPrivate)?;
+        // An administrator leaves the guests of others to them and the owner, so that few pages are signed.
+        let mut keyless = if team.is_owner() {
+            Vec::from_iter(team.roster().entries().map(|(did, _)| did))
+        } else {
+            Vec::from_iter(
+                team.invitations()
+                    .iter()
+                    .flat_map(|issued| issued.admitted.clone()),
+            )
+        };
         keyless.retain(|&did| {
-            membership
-                .names()
-                .entry(did)
-                .is_none_or(|entry| entry.key.is_empty())
+            team.check(did).is_ok()
+                && team
+                    .names()
+                    .entry(did)
+                    .is_none_or(|entry| entry.key.is_empty())
         });
         let mut keys = known_keys(keyless.clone(), driver)
             .await
@@ -158,26 +318,13 @@ impl Registrar {
         let is_complete = keyless
             .iter()
             .all(|did| keys.contains_key(did) || !self.sightings().is_linked(*did));
-        for entry in &mut entries {
-            entry.key = keys.remove(&entry.account).unwrap_or_default();
-        }
-        self.publish(entries).await?;
-        Ok(is_complete)
-    }
-
-    async fn publish(&self, entries: Vec<NameEntry>) -> Result<(), MembershipError> {
-        self.edit(move |membership, signer| {
-            membership.publish_names(&entries, signer, Clock::wall_ms())?;
-            // The owner need not be told of a move that it has made.
-            for entry in &entries {
-                let held = membership.names().held_by(entry.account);
-                if held.is_some_and(|held| held.moved_from.is_some() && held.name == entry.name) {
-                    membership.accept_name(entry.account);
-                }
-            }
-            Ok(())
+        let own_name = self.contacts().list().own_name().map(valid_name);
+        let own_name = own_name.and_then(Result::ok).map(|name| Name::new(&name));
+        self.edit(move |team, signer| {
+            team.maintain_directory(own_name.as_ref(), &keys, signer, Clock::wall_ms())
         })
-        .await
+        .await?;
+        Ok(is_complete)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Makes names and lists of members wait for the overlay's current state.
 
-use overlane_core::Did;
-use overlane_host::lifecycle::{NameWait, follows_names};
+use overlane_host::lifecycle::NameWait;
 
 use super::Members;
 use crate::Node;
@@ -53,13 +52,6 @@ impl Members {
         may_be_published(&self.0, text)
     }
 
-    /// An account that is no member here may have joined while this node was off.
-    pub(super) async fn await_member(&self, account: Did) {
-        if self.0.parts().registrar.gate().check(account).is_err() {
-            self.ready().await;
-        }
-    }
-
     /// Ends a join: waits for the members and the names, and saves them.
     pub(super) async fn catch_up(&self) {
         if self.0.membership().is_some() {
@@ -71,7 +63,7 @@ impl Members {
 
 fn may_be_published(node: &Node, text: &str) -> bool {
     node.membership()
-        .is_some_and(|membership| follows_names(&membership))
+        .is_some_and(|membership| membership.follows_names())
         && node.contacts().list().may_be_published(text)
 }
 

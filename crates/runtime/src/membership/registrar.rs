@@ -14,25 +14,25 @@ use std::time::Duration;
 use async_trait::async_trait;
 use overlane_core::identity::Signer;
 use overlane_core::overlay::{
-    Certificate, Charter, Credential, Invitation, InvitationId, SignedNames, SignedRoster,
+    Charter, Credential, Invitation, InvitationId, SignedNames, SignedRoster,
 };
 use overlane_core::{Coded, Did};
 use overlane_link::Admission;
 use overlane_peer::Event;
-use overlane_peer::membership::{AcceptedOffer, Gate, OtherProtocol};
+use overlane_peer::membership::{Gate, OtherProtocol};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::refusals::{Refusals, RefusedNode};
-use super::renewals::Renewals;
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
 use super::start::refuse_restored_founder;
 use super::{
-    Choice, Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start,
+    Choice, Denied, IssuedInvitation, Membership, MembershipError, MembershipStore, Name,
+    OverlaySettings, at_start,
 };
-use crate::contacts::{ContactList, Contacts, valid_name};
+use crate::contacts::{Contacts, name_inviter, valid_name};
 use crate::runtime::{Clock, Identity, WeakDriver};
 
 /// The delay before a failed save is retried.
@@ -47,7 +47,6 @@ struct Shared {
     identity: Arc<Identity>,
     contacts: Contacts,
     sightings: Sightings,
-    renewals: Renewals,
     /// Offers that wait for the next save. The limit on handshakes in progress bounds them.
     offers: Mutex<Vec<WaitingOffer>>,
     /// Held during a save. Only blocking threads lock it.
@@ -56,8 +55,8 @@ struct Shared {
     publishing: Mutex<()>,
     /// Whether the published membership is ahead of the saved one.
     is_unsaved: AtomicBool,
-    /// Whether the node publishes names while it is the owner.
-    publishes_names: AtomicBool,
+    /// Wakes the task that completes the directory.
+    directory_due: Notify,
     refusal: Mutex<Option<(String, String)>>,
     refused_nodes: Mutex<Refusals>,
     /// Wakes [`Registrar::run`].
@@ -74,7 +73,7 @@ struct Disk {
 struct WaitingOffer {
     peer: Did,
     credential: Option<Credential>,
-    reply: oneshot::Sender<Result<AcceptedOffer, Denied>>,
+    reply: oneshot::Sender<Result<Credential, Denied>>,
 }
 
 impl Disk {
@@ -113,12 +112,11 @@ impl Registrar {
             identity,
             contacts,
             sightings: Sightings::default(),
-            renewals: Renewals::default(),
             offers: Mutex::default(),
             disk: Mutex::new(disk),
             publishing: Mutex::default(),
             is_unsaved: AtomicBool::new(false),
-            publishes_names: AtomicBool::new(false),
+            directory_due: Notify::new(),
             refusal: Mutex::default(),
             refused_nodes: Mutex::default(),
             wake: Notify::new(),
@@ -138,9 +136,6 @@ impl Registrar {
             ..settings.choice
         };
         let this = Self::new(settings.store, identity, contacts);
-        this.0
-            .publishes_names
-            .store(settings.publishes_names, Ordering::SeqCst);
         let load = move |shared: &Shared, disk: &mut Disk| {
             let saved = disk.store.as_mut().map_or(Ok(None), |it| it.load())?;
             let known = match disk.store.as_deref() {
@@ -151,6 +146,10 @@ impl Registrar {
                 if disk.store.as_ref().is_some_and(|store| store.is_confined()) {
                     membership.confine();
                 }
+                shared
+                    .contacts
+                    .list()
+                    .label_old_tickets(&mut membership, Clock::wall_ms());
                 disk.invitations = invitations_of(&membership);
                 if saved.as_ref() != Some(&membership) {
                     disk.save(&membership)?;
@@ -183,12 +182,8 @@ impl Registrar {
         &self.0.sightings
     }
 
-    pub(super) fn renewals(&self) -> &Renewals {
-        &self.0.renewals
-    }
-
-    pub(super) fn publishes_names(&self) -> bool {
-        self.0.publishes_names.load(Ordering::SeqCst)
+    pub(super) fn directory_due(&self) -> &Notify {
+        &self.0.directory_due
     }
 
     /// Merges a neighbour's page of names.
@@ -199,49 +194,13 @@ impl Registrar {
         });
     }
 
-    /// Keeps the certificate that a neighbour has renewed.
-    pub(crate) fn receive_certificate(&self, from: Did, certificate: &Certificate) {
-        let taken = self.0.apply(|membership, _| {
-            membership.take_certificate(from, certificate);
-            Ok(())
-        });
-        if let Err(error) = taken {
-            tracing::warn!(%from, %error, "ignoring a certificate");
-        }
-    }
-
-    /// Records the withdrawals in an offer, before its ticket can give any tag.
-    async fn take_withdrawals(&self, peer: Did, shown: Option<&Credential>) -> Result<(), Denied> {
-        let withdraws = |held: &Certificate| !held.subject().changes.withdrawn.is_empty();
-        let Some(shown) = shown.filter(|shown| shown.certificate.as_deref().is_some_and(withdraws))
-        else {
-            return Ok(());
-        };
-        // The certificate may count only with the pass in the same offer.
-        let judge = judging(peer, Some(shown.clone()), self.contacts().list());
-        let judged = self
-            .0
-            .attempt(self.gate().current().as_deref(), |membership, signer| {
-                judge(membership, signer)?;
-                Ok(membership.certificate_in(peer, shown))
-            });
-        if let Ok((Some(held), changed)) = judged
-            && let Err(error) = self.contacts().compare(peer, held, false).await
-        {
-            tracing::warn!(%peer, %error, "cannot save the tags that were withdrawn from a member");
-            return changed.map_or(Ok(()), |_| Err(Denied::Unavailable));
-        }
-        Ok(())
-    }
-
     /// Notes the member that `event` shows to be online.
     pub(crate) fn observe(&self, event: &Event) {
         let (sightings, is_private) = (self.sightings(), || self.gate().current().is_some());
         match event {
             Event::LinkUp { link, peer } => {
                 sightings.link(*link, *peer, true, is_private());
-                self.renewals().note_linked(*peer);
-                self.contacts().names_due().notify_one();
+                self.directory_due().notify_one();
             }
             Event::LinkDown { link, peer, .. } => sightings.link(*link, *peer, false, is_private()),
             Event::Admitted { stream, .. } => self.note_traffic(stream.origin),
@@ -301,8 +260,7 @@ impl Registrar {
     /// Reports changes to the driver and to `on_change`, and saves them, until the driver has ended.
     pub(crate) async fn run(self, driver: WeakDriver, on_change: impl Fn() + Send) {
         tokio::select! {
-            () = self.renew_on_links(driver.clone()) => {}
-            () = self.keep_names_published(driver.clone()) => {}
+            () = self.maintain_directory(driver.clone()) => {}
             () = self.follow_changes(driver, on_change) => {}
             () = self.save_records() => {}
             () = super::tickets::log_warnings(self.gate()) => {}
@@ -332,7 +290,7 @@ impl Registrar {
                 false => woken.await,
             }
             on_change();
-            self.contacts().names_due().notify_one();
+            self.directory_due().notify_one();
             let changed = driver.post(|host, now| host.peer_mut().handle_membership_changed(now));
             if changed.await.is_none() {
                 return;
@@ -371,19 +329,16 @@ impl Registrar {
     pub(super) async fn accept(&self, invitation: Invitation) -> Result<(), MembershipError> {
         self.with_disk(move |shared, disk| {
             let node = (shared.identity.network(), shared.identity.did());
-            let was_alone = shared.commit(disk, |current| {
-                let next = Membership::invited(current, node, &invitation, Clock::wall_ms())?;
+            shared.commit(disk, |current| {
+                let mut next = Membership::invited(current, node, &invitation, Clock::wall_ms())?;
+                name_inviter(&mut next, &invitation);
                 if let Some(home) = shared.contacts.home() {
                     refuse_restored_founder(home, current)?;
                 }
                 *shared.refusal.lock() = None;
                 shared.gate.clear_own_refusal();
-                Ok((current.is_some_and(Membership::is_alone), Some(next)))
-            })?;
-            if was_alone {
-                shared.publishes_names.store(false, Ordering::SeqCst);
-            }
-            Ok(())
+                Ok(((), Some(next)))
+            })
         })
         .await
     }
@@ -407,9 +362,9 @@ impl Registrar {
         &self,
         peer: Did,
         credential: Option<Credential>,
-    ) -> Result<AcceptedOffer, Denied> {
+    ) -> Result<Credential, Denied> {
         let current = self.gate().current();
-        let judge = judging(peer, credential.clone(), self.contacts().list());
+        let judge = judging(peer, credential.clone());
         if let (answer, None) = self.0.attempt(current.as_deref(), judge).map_err(denial)? {
             return Ok(answer);
         }
@@ -422,19 +377,6 @@ impl Registrar {
         let shared = Arc::clone(&self.0);
         spawn_blocking(move || shared.commit_offers(&mut shared.disk.lock()));
         answer.await.unwrap_or(Err(Denied::Unavailable))
-    }
-
-    /// Lets the owner's name follow it, before the link that carries messages to it opens.
-    async fn follow_owner(&self, peer: Did, shown: Option<&Credential>) {
-        if let Some(current) = self
-            .gate()
-            .current()
-            .filter(|current| current.owner() == peer)
-            && let Some(name) = shown.and_then(|shown| valid_name(shown.name.as_deref()?).ok())
-            && let Err(error) = self.0.contacts.follow_owner(&current, name).await
-        {
-            tracing::warn!(%peer, %error, "cannot pass the owner's name to its new account");
-        }
     }
 
     /// Applies a change that a handshake brought, even if it cannot be saved.
@@ -522,7 +464,7 @@ impl Shared {
         let answers = self.commit(disk, |current| {
             let (mut answers, mut next) = (Vec::new(), None);
             for offer in &offers {
-                let judge = judging(offer.peer, offer.credential.clone(), self.contacts.list());
+                let judge = judging(offer.peer, offer.credential.clone());
                 let judged = self.attempt(next.as_ref().or(current), judge);
                 answers.push(judged.map_err(denial).map(|(answer, changed)| {
                     next = changed.or(next.take());
@@ -537,12 +479,10 @@ impl Shared {
         }
     }
 
-    /// Names and tags the accounts that a durable membership has admitted. The disk must be locked,
-    /// so that no later invitation is taken for a revoked one.
+    /// Lets the contacts from earlier releases follow a membership. The disk must be locked.
     fn enrol(&self, membership: &Membership) {
-        if self.contacts.enrol(membership) {
+        if self.contacts.reconcile(membership) {
             self.sightings.save_within(SAVE_NEWS);
-            self.contacts.names_due().notify_one();
         }
     }
 
@@ -565,7 +505,7 @@ impl Shared {
         let sightings = self.sightings.save(self.contacts.home(), &membership);
         if let Err(error) = self
             .contacts
-            .save_enrolled()
+            .save_reconciled()
             .and(sightings.map_err(Into::into))
         {
             tracing::warn!(%error, "cannot save the names or last-seen times of members; will retry");
@@ -581,6 +521,9 @@ impl Shared {
                 .current()
                 .is_none_or(|it| self.save(disk, &it).is_ok());
         self.is_unsaved.fetch_or(!is_saved, Ordering::SeqCst);
+        if let Some(current) = self.gate.current() {
+            self.enrol(&current);
+        }
         is_saved
     }
 }
@@ -602,17 +545,14 @@ impl Admission for Registrar {
             return Ok(None);
         };
         self.take_charter(peer, credential.as_ref());
-        self.take_withdrawals(peer, credential.as_ref()).await?;
         let shown = credential.clone();
         let name = (shown.as_ref()).and_then(|shown| valid_name(shown.name.as_deref()?).ok());
-        let judged = match current.is_owner() || current.is_admin() {
-            true => self.decide_offer(peer, credential).await,
-            false => {
-                self.adopt(judging(peer, credential, self.contacts().list()))
-                    .await
-            }
+        let judged = if current.is_owner() || current.is_admin() {
+            self.decide_offer(peer, credential).await
+        } else {
+            self.adopt(judging(peer, credential)).await
         };
-        let mut accepted = judged.inspect_err(|denied| {
+        let answer = judged.inspect_err(|denied| {
             self.0.refused_nodes.lock().note(RefusedNode {
                 did: peer,
                 claimed_name: name.clone(),
@@ -620,19 +560,18 @@ impl Admission for Registrar {
                 at_ms: Clock::wall_ms(),
             });
         })?;
-        if let Some(shown) = &shown {
-            match self.welcome(peer, name, shown, &accepted).await {
-                Ok(certificate) => accepted.answer.certificate = certificate,
-                Err(error) => tracing::warn!(%peer, %error, "cannot name or tag a member"),
-            }
-        }
-        let mut answer = accepted.answer;
-        if answer.certificate.is_none() && current.may_certify(peer) {
-            answer.certificate = current.credential().certificate;
-        }
-        self.follow_owner(peer, shown.as_ref()).await;
-        if current.is_owner() {
-            answer.name = self.0.contacts.list().own_name().map(str::to_owned);
+        self.sightings().claim(peer, name.clone());
+        let is_guest =
+            |issued: &IssuedInvitation| issued.is_private && issued.admitted.contains(&peer);
+        if let Some(name) = name
+            && shown.as_ref().is_some_and(|shown| shown.pass.is_none())
+            && self
+                .gate()
+                .current()
+                .is_some_and(|current| current.invitations().iter().any(is_guest))
+            && let Err(error) = self.contacts().name_guest(peer, name).await
+        {
+            tracing::warn!(%peer, %error, "cannot name a member");
         }
         self.gate().note(peer, shown.as_ref());
         Ok(Some(answer))
@@ -644,13 +583,6 @@ impl Admission for Registrar {
             let shown = credential.clone();
             let judged = self.adopt(move |it, _| Ok(it.handle_answer(peer, credential.as_ref())?));
             judged.await?;
-            if let Some((shown, current)) = shown.as_ref().zip(self.gate().current())
-                && current.may_certify(current.account())
-                && current.certificate_in(peer, shown).is_some()
-            {
-                self.renewals().note_shown(peer, shown, None, &current);
-            }
-            self.follow_owner(peer, shown.as_ref()).await;
             self.gate().note(peer, shown.as_ref());
         }
         *self.0.refusal.lock() = None;
@@ -708,13 +640,15 @@ fn invitations_of(membership: &Membership) -> HashSet<InvitationId> {
 fn judging(
     peer: Did,
     credential: Option<Credential>,
-    contacts: Arc<ContactList>,
-) -> impl FnOnce(&mut Membership, &Signer) -> Result<AcceptedOffer, MembershipError> + Send {
+) -> impl FnOnce(&mut Membership, &Signer) -> Result<Credential, MembershipError> + Send {
     move |membership, signer| {
+        // Only a claim can need the name, whose shape takes time to compute.
+        let joining = credential.as_ref().filter(|shown| shown.claim.is_some());
+        let name = joining.and_then(|shown| valid_name(shown.name.as_deref()?).ok());
         Ok(membership.accept_offer(
             peer,
             credential.as_ref(),
-            &*contacts,
+            name.as_deref().map(Name::new).as_ref(),
             signer,
             Clock::wall_ms(),
         )?)

@@ -12,13 +12,12 @@ use overlane_core::Did;
 use overlane_home::{HomeDir, HomeError};
 use overlane_link::LinkId;
 use overlane_peer::driver::link::protocol::is_release;
-use overlane_peer::membership::Evidence;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::{InvitationId, Membership};
+use super::Membership;
 use crate::contacts::valid_name;
 use crate::runtime::Clock;
 
@@ -46,12 +45,6 @@ pub(super) struct Sighting {
     pub(super) version: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) claimed_name: Option<String>,
-    /// The id of the ticket that it proved last.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) ticket: Option<String>,
-    /// How it proved that ticket.
-    #[serde(default)]
-    pub(super) proof: Proof,
     #[serde(skip)]
     pub(super) is_linked: bool,
     /// Whether it has sent something just now, and has closed no link since.
@@ -60,33 +53,6 @@ pub(super) struct Sighting {
     /// Whether it is known from an earlier run, and may not have noticed this one yet.
     #[serde(skip)]
     pub(super) is_awaited: bool,
-}
-
-/// The saved form of [`Evidence`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Proof {
-    Joining,
-    #[default]
-    Returning,
-    Certified {
-        since_ms: u64,
-        name: Option<String>,
-    },
-}
-
-impl Sighting {
-    /// The ticket that the member showed last. A certificate from before `changed_ms` no longer counts.
-    pub(super) fn evidence(&self, changed_ms: u64) -> Option<(InvitationId, Evidence)> {
-        let evidence = match &self.proof {
-            Proof::Joining => Evidence::Joining,
-            Proof::Certified { since_ms, name } if *since_ms >= changed_ms => {
-                Evidence::Certified(name.clone())
-            }
-            Proof::Returning | Proof::Certified { .. } => Evidence::Returning,
-        };
-        Some((self.ticket.as_ref()?.parse().ok()?, evidence))
-    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -201,18 +167,10 @@ impl Sightings {
         }
     }
 
-    /// An accepted offer of `member` had this valid name, and proved this ticket.
-    pub(super) fn claim(
-        &self,
-        member: Did,
-        name: Option<String>,
-        ticket: Option<InvitationId>,
-        proof: Proof,
-    ) {
+    /// An accepted offer of `member` had this valid name.
+    pub(super) fn claim(&self, member: Did, name: Option<String>) {
         let mut state = self.state.lock();
-        let sighting = self.see(&mut state, member, SAVE_LINKS);
-        (sighting.claimed_name, sighting.ticket) = (name, ticket.map(|id| id.to_string()));
-        sighting.proof = proof;
+        self.see(&mut state, member, SAVE_LINKS).claimed_name = name;
     }
 
     /// Links of an open network are tracked too, because one may outlast a `join`.

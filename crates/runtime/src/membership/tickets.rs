@@ -1,21 +1,20 @@
-//! The upkeep of a fleet's shared tickets: warning of their end, extending them, and adopting those of a former owner.
+//! The upkeep of a fleet's shared tickets: warning of their end and extending them.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use overlane_peer::membership::Gate;
 
-use super::{InvitationId, Members, MembershipError};
+use super::{InvitationId, Members};
 use crate::NodeError;
-use crate::contacts::valid_tags;
 use crate::runtime::Clock;
 
 /// Expiries follow the wall clock, which may step, so they are polled.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Members {
-    /// Makes an invitation of this node valid for `lifetime` from now, also if it has expired or a restore has closed
-    /// it. `uses` replaces its total of uses. The ticket stays the same.
+    /// Makes an invitation of this node valid for `lifetime` from now, also if it has expired or is closed.
+    /// `uses` replaces its total of uses. The ticket stays the same.
     ///
     /// # Errors
     /// [`NodeError::Membership`]
@@ -32,25 +31,7 @@ impl Members {
         registrar
             .edit(move |membership, _| membership.extend(id, expires_ms, uses, now_ms))
             .await?;
-        registrar.reconsider(id).await.map(drop)
-    }
-
-    /// Names and tags the members that joined with a shared ticket that this node has no record of, now and as they
-    /// return. It admits nobody. Returns how many have returned so far.
-    ///
-    /// # Errors
-    /// The node is in no private overlay, a tag is invalid, or the contacts cannot be saved.
-    pub async fn adopt_invitation(
-        &self,
-        id: InvitationId,
-        tags: &[String],
-    ) -> Result<usize, NodeError> {
-        self.0.membership().ok_or(MembershipError::NotPrivate)?;
-        self.0
-            .contacts()
-            .adopt_ticket(id, valid_tags(tags)?)
-            .await?;
-        self.0.parts().registrar.reconsider(id).await
+        Ok(())
     }
 }
 

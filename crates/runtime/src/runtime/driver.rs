@@ -651,9 +651,6 @@ impl Driver {
                 }
                 host::Output::Notice(notice) => self.notify(notice),
                 host::Output::Names(page) => self.registrar.receive_names(*page),
-                host::Output::Certificate(from, certificate) => {
-                    self.registrar.receive_certificate(from, &certificate)
-                }
                 other => tracing::error!(?other, "internal error: an output was not handled"),
             }
         }

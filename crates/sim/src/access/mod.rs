@@ -10,7 +10,7 @@ mod overlay;
 mod script;
 mod team;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use overlane_core::Did;
@@ -75,6 +75,8 @@ pub(crate) struct Scenario {
     backups: BTreeMap<usize, script::Backup>,
     /// When the nodes that are kept offline may start.
     offline_until_ms: BTreeMap<usize, u64>,
+    /// The accounts that the owner or the administrator has ever chosen for each name.
+    chosen_names: BTreeMap<String, BTreeSet<Did>>,
     group: group::Group,
     ending: ending::Ending,
     checker: AccessChecker,

@@ -1,18 +1,17 @@
-//! Published names, which the owner derives from its contacts like `runtime::membership`. A restore takes the contacts
-//! back. The script renames each member at most once.
+//! The directory, which the owner and the administrator change. The script renames each member at most once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
-use overlane_core::overlay::{NameEntry, SignedNames};
-use overlane_peer::membership::Membership;
+use overlane_core::overlay::SignedNames;
+use overlane_peer::membership::{Membership, Name};
 
-use super::OWNER;
+use super::{DELEGATED, OWNER};
 use crate::BrokenAccess;
 use crate::world::World;
 
 const RENAMED: &str = "no rename is undone";
-const PINNED: &str = "a name leads to one account";
+const CHOSEN: &str = "a name leads to an account that an administrator chose";
 const AGREED: &str = "members end on the same names";
 
 type Verdict = Result<(), (&'static str, String)>;
@@ -20,19 +19,15 @@ type Verdict = Result<(), (&'static str, String)>;
 /// What a node has stored or seen of the names. It is part of the node's backup.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Names {
-    /// The owner's changes to its contacts.
-    renames: BTreeMap<usize, NameEntry>,
+    /// The number of the name that the owner has last given each node.
+    renames: BTreeMap<usize, usize>,
     /// The nodes that it has seen lose their first name.
     renamed: BTreeSet<usize>,
-    /// The account that each name has led to.
-    resolved: BTreeMap<String, Did>,
 }
 
 /// Node `n` starts with the name of number `n`.
-fn entry(account: Did, number: usize) -> NameEntry {
-    let mut entry = NameEntry::new(account);
-    (entry.name, entry.shape) = (format!("name-{number}"), number as u64 + 1);
-    entry
+fn numbered(number: usize) -> Name {
+    Name::new(&format!("name-{number}"))
 }
 
 impl World<'_> {
@@ -40,77 +35,94 @@ impl World<'_> {
         Some(&mut self.access.as_mut()?.homes.get_mut(node)?.names)
     }
 
-    /// `None` if the owner is down.
-    pub(crate) fn rename(&mut self, node: usize, number: usize) -> Option<()> {
-        self.running(OWNER)?;
-        let mut renamed = entry(self.account_of(node)?, number);
-        renamed.changed_ms = self.now_at(OWNER).wall_ms;
-        self.names_of(OWNER)?.renames.insert(node, renamed);
-        self.publish_names();
+    /// Records that an administrator has chosen this name for this account.
+    pub(crate) fn note_choice(&mut self, name: &str, account: Did) -> Option<()> {
+        let chosen = &mut self.access.as_mut()?.chosen_names;
+        chosen.entry(name.to_owned()).or_default().insert(account);
         Some(())
     }
 
-    /// The owner signs whatever its contacts add to the published names.
-    pub(crate) fn publish_names(&mut self) -> Option<()> {
-        let (mut membership, now_ms) = (self.membership(OWNER)?, self.now_at(OWNER).wall_ms);
-        let redates = self.breaks_access(BrokenAccess::RedatedNames);
-        let mut wanted = Vec::new();
-        for node in 0..self.nodes.len() {
-            let first = entry(self.account_of(node)?, node);
-            let mut contact = self
-                .names_of(OWNER)?
-                .renames
-                .get(&node)
-                .cloned()
-                .unwrap_or(first);
-            let published = membership.names().entry(contact.account);
-            if redates && published.is_some_and(|published| published.name != contact.name) {
-                contact.changed_ms = now_ms;
-            }
-            wanted.push(contact);
+    /// `None` if the owner is down. It refuses a name that it knows to be in use.
+    pub(crate) fn rename(&mut self, node: usize, number: usize) -> Option<()> {
+        self.running(OWNER)?;
+        self.note_choice(numbered(number).as_str(), self.account_of(node)?)?;
+        if self.give_name(node, number).is_some() {
+            self.names_of(OWNER)?.renames.insert(node, number);
         }
+        Some(())
+    }
+
+    fn give_name(&mut self, node: usize, number: usize) -> Option<()> {
+        let mut membership = self.membership(OWNER)?;
+        let account = self.account_of(node)?;
+        let now_ms = self.now_at(OWNER).wall_ms;
+        let signer = &self.running(OWNER)?.signer;
         membership
-            .publish_names(&wanted, &self.running(OWNER)?.signer, now_ms)
+            .rename(account, &numbered(number), signer, now_ms)
             .ok()?;
-        self.publish(OWNER, membership)
+        self.publish(OWNER, membership);
+        Some(())
+    }
+
+    /// The owner gives each node its first name, once.
+    pub(crate) fn publish_names(&mut self) -> Option<()> {
+        self.running(OWNER)?;
+        let count = self.nodes.len();
+        for node in 0..count {
+            let first = numbered(node);
+            let last = self.names_of(OWNER)?.renames.get(&node).copied();
+            if !self
+                .access
+                .as_ref()?
+                .chosen_names
+                .contains_key(first.as_str())
+            {
+                self.rename(node, node)?;
+            } else if self.breaks_access(BrokenAccess::RedatedNames) {
+                let last = last.unwrap_or(node);
+                let listed = self.membership(OWNER)?;
+                if listed.name_of(self.account_of(node)?) != Some(numbered(last).as_str()) {
+                    self.give_name(node, last);
+                }
+            } else if self.breaks_access(BrokenAccess::SilentMoves) && last != Some(node) {
+                self.give_name(DELEGATED, node);
+            }
+        }
+        Some(())
     }
 
     pub(crate) fn receive_names(&mut self, node: usize, page: SignedNames) -> Option<()> {
         let mut membership = self.membership(node)?;
         membership.handle_names(page);
-        if self.breaks_access(BrokenAccess::SilentMoves) {
-            self.nodes
-                .iter()
-                .for_each(|other| membership.accept_name(other.did));
-        }
         self.publish(node, membership)
     }
 
-    /// Compares a node's new membership with what it has seen. No user accepts a move in this scenario.
+    /// Compares a node's new membership with what it has seen, and with the administrators' choices.
     pub(super) fn check_names(&mut self, node: usize, membership: &Membership) -> Option<()> {
         for other in 0..self.nodes.len() {
-            let (account, names) = (self.account_of(other)?, membership.names());
+            let entry = membership.names().entry(self.account_of(other)?);
+            let is_renamed = entry.is_some_and(|entry| {
+                !entry.name.is_empty() && entry.name != format!("name-{other}")
+            });
+            let is_withdrawn = entry.is_some_and(|entry| entry.name.is_empty());
             let seen = self.names_of(node)?;
-            let is_renamed = names
-                .entry(account)
-                .is_some_and(|held| held.name != entry(account, other).name);
             seen.renamed.extend(is_renamed.then_some(other));
-            if !is_renamed && seen.renamed.remove(&other) {
+            if !is_renamed && !is_withdrawn && seen.renamed.remove(&other) {
                 self.record_violation(
                     RENAMED,
                     format!("node {node} has lost the rename of node {other}"),
                 );
-            } else if let Some(name) = names.name(account)
-                && seen
-                    .resolved
-                    .insert(name.to_owned(), account)
-                    .is_some_and(|before| before != account)
-            {
-                self.record_violation(
-                    PINNED,
-                    format!("at node {node}, {name} now leads to node {other}"),
-                );
             }
+        }
+        let chosen = &self.access.as_ref()?.chosen_names;
+        let unchosen = membership.names().iter().find(|held| {
+            let accounts = chosen.get(&held.name);
+            accounts.is_some_and(|accounts| !accounts.contains(&held.account))
+                && membership.account_named(&held.name).is_some()
+        });
+        if let Some(held) = unchosen {
+            let words = format!("at node {node}, {} leads to {}", held.name, held.account);
+            self.record_violation(CHOSEN, words);
         }
         Some(())
     }

@@ -1,9 +1,9 @@
 //! What the users of a life do to their team's membership and contacts.
 
 use overlane_core::Did;
-use overlane_core::overlay::{Invitation, NameEntry};
+use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
-use overlane_peer::membership::Membership;
+use overlane_peer::membership::{Membership, Name};
 
 use super::{OWNER, Scenario};
 use crate::clock::DAY_MS;
@@ -41,7 +41,7 @@ impl World<'_> {
         let mut owners = self.membership(OWNER)?;
         let signer = self.running(OWNER)?.signer.clone();
         let now_ms = self.now_at(OWNER).wall_ms;
-        let mut entries = Vec::new();
+        let mut accounts = Vec::new();
         for _ in 0..count {
             let account = Did(*seed_of(&mut self.rng).first_chunk()?);
             let ticket = Ticket {
@@ -51,19 +51,19 @@ impl World<'_> {
             };
             let invitation = Invitation::new(ticket, now_ms + DAY_MS, seed_of(&mut self.rng));
             owners.invite(&invitation, 1, now_ms).ok()?;
+            let name = Name::new(&format!("guest-{}", self.rng.next_u64()));
+            owners
+                .label_invitation(invitation.id(), Some(name), Vec::new(), now_ms)
+                .ok()?;
             let guest = Membership::invited(None, (NETWORK, account), &invitation, now_ms).ok()?;
             owners
                 .handle_offer(account, Some(&guest.credential()), &signer, now_ms)
                 .ok()?;
             owners.revoke_all();
-            let mut entry = NameEntry::new(account);
-            entry.shape = self.rng.next_u64() | (1 << 63);
-            entry.name = format!("guest-{}", entry.shape);
-            entries.push(entry);
+            accounts.push(account);
         }
-        owners.publish_names(&entries, &signer, now_ms).ok()?;
         self.publish(OWNER, owners);
-        Some(entries.iter().map(|entry| entry.account).collect())
+        Some(accounts)
     }
 
     /// Removes an account as the owner or the administrator.

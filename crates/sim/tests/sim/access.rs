@@ -59,7 +59,10 @@ fn sim_each_access_checker_finds_its_broken_variant() {
             BrokenAccess::IgnoredBlock => (&["a blocked sender is refused"], 1),
             BrokenAccess::StaleDelegation => (&["a newer delegation displaces a cached key"], 1),
             BrokenAccess::RedatedNames => (&["no rename is undone"], 1),
-            BrokenAccess::SilentMoves => (&["a name leads to one account"], 1),
+            BrokenAccess::SilentMoves => (
+                &["a name leads to an account that an administrator chose"],
+                1,
+            ),
             _ => panic!("{broken} has no test"),
         };
         let mut access = Access::default();

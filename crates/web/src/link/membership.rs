@@ -9,12 +9,10 @@ use std::convert::Infallible;
 
 use futures_util::lock::Mutex;
 use overlane_core::Did;
-use overlane_core::overlay::{
-    Certificate, Charter, Credential, Invitation, SignedNames, SignedRoster,
-};
+use overlane_core::overlay::{Charter, Credential, Invitation, SignedNames, SignedRoster};
 use overlane_peer::driver::link::credential::extract;
 use overlane_peer::driver::link::error::LinkError;
-use overlane_peer::membership::{Denied, Gate, Membership, MembershipError, TicketDial};
+use overlane_peer::membership::{Gate, Membership, MembershipError, TicketDial};
 use overlane_peer::policy::PolicyRefusal;
 
 use super::Links;
@@ -85,13 +83,7 @@ impl Links {
     ) -> Result<Option<Credential>, PolicyRefusal> {
         let (credential, signer) = (extract(sdp), self.0.host.signer());
         let answer = self.update(|membership| {
-            let mut answer =
-                membership.handle_offer(peer, credential.as_ref(), &signer, wall_ms())?;
-            // An issuer that dials needs the present certificate in order to renew it.
-            if answer.certificate.is_none() && membership.may_certify(peer) {
-                answer.certificate = membership.credential().certificate;
-            }
-            Ok::<_, Denied>(answer)
+            membership.handle_offer(peer, credential.as_ref(), &signer, wall_ms())
         })?;
         self.0.registrar.gate.note_same_protocol(peer);
         Ok(answer)
@@ -129,14 +121,6 @@ impl Links {
         }
     }
 
-    /// Keeps the certificate that a neighbour has renewed, if it is valid.
-    pub(crate) fn adopt_certificate(&self, from: Did, certificate: &Certificate) {
-        let Ok(_) = self.update(|membership| {
-            membership.take_certificate(from, certificate);
-            Ok::<_, Infallible>(())
-        });
-    }
-
     pub(crate) fn adopt_names(&self, page: SignedNames) {
         let Ok(_) = self.update(|membership| {
             membership.handle_names(page);
@@ -148,6 +132,7 @@ impl Links {
     pub(crate) fn accept_name(&self, account: Did) {
         let Ok(_) = self.update(|membership| {
             membership.accept_name(account);
+            membership.follow_moves();
             Ok::<_, Infallible>(())
         });
     }

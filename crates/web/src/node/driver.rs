@@ -310,9 +310,6 @@ impl Driver {
                         .push(Input::Setting(DAILY_KEYS_SAVE, name, keys));
                 }
                 host::Output::Names(page) => node.links.adopt_names(*page),
-                host::Output::Certificate(from, certificate) => {
-                    node.links.adopt_certificate(from, &certificate);
-                }
                 host::Output::Notice(notice) => self.notify(node, notice, now),
                 _ => {}
             }

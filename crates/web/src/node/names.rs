@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
-use overlane_host::lifecycle::{NameWait, follows_names};
+use overlane_host::lifecycle::NameWait;
 use overlane_peer::groups::{BadGroupTicket, GroupTicket, GroupView, TicketSearch};
 use overlane_peer::membership::{PublishedName, folded_name};
 
@@ -66,7 +66,7 @@ impl Node {
         if self
             .gate()
             .current()
-            .is_some_and(|membership| follows_names(&membership))
+            .is_some_and(|membership| membership.follows_names())
         {
             self.ready().await?;
         }
@@ -78,16 +78,19 @@ impl Node {
 
     /// The account and key behind a name. `unknown` is the error without one, which gains a hint.
     fn resolve_name(&self, name: &str, mut unknown: Error) -> Result<(Did, Option<AccountKey>)> {
-        let Some(membership) = self
-            .gate()
-            .current()
-            .filter(|current| !current.is_confined())
-        else {
+        let Some(membership) = self.gate().current() else {
             return Err(unknown);
         };
         let names = membership.names();
         if let Some(held) = names.find(name) {
             let to = held.account;
+            if let Some(rival) = held.rival {
+                let message = format!(
+                    "both {to} and {rival} have the name {}; an administrator must rename one",
+                    held.name
+                );
+                return Err(Error::usage("contact/name_contested", message));
+            }
             let Some(from) = held.moved_from else {
                 return Ok((to, names.key(to).cloned()));
             };
@@ -105,7 +108,6 @@ impl Node {
         let close = Vec::from_iter(close.take(SUGGESTIONS_MAX));
         let hint = match names.renamed(name) {
             Some(now) => format!("; that member is now called {now}"),
-            None if names.is_empty() => " if the owner sets overlay.names".to_owned(),
             None if close.is_empty() => String::new(),
             None => format!("; did you mean {}?", close.join(" or ")),
         };

@@ -1,8 +1,8 @@
-//! What a collector knows about its devices: refusals, long absences, names in doubt, and shared tickets near or past their end.
+//! What a collector knows about its devices: refusals, long absences, and shared tickets near or past their end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::words::{describe_doubts, doubts_remedy, list, span, to_do};
+use super::words::{list, span, to_do};
 use super::{DAY_MS, Facts, Running, Severity, Step};
 use crate::api::{
     InvitationReport, MemberReport, OverlayReport, RefusedNodeReport, counted, instant,
@@ -28,8 +28,7 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
         .map(|(code, nodes)| refused(code, &nodes, overlane))
         .chain(tickets.filter_map(|issued| ticket(issued, overlane)))
         .chain(absent(facts, report))
-        .chain(doubtful_names(facts))
-        .chain(super::team::steps(facts, report))
+        .chain(super::team::steps(facts))
         .collect()
 }
 
@@ -117,13 +116,6 @@ fn absent(facts: &Facts, report: &OverlayReport) -> Option<Step> {
     })
 }
 
-fn doubtful_names(facts: &Facts) -> Option<Step> {
-    let found = describe_doubts(&facts.contacts, |_, _| true)?;
-    let step = Step::good("names", "look for names that members only claim", found);
-    let meaning = "a message to such a name may reach the wrong device";
-    Some(step.but(Severity::Routine, meaning, doubts_remedy(&facts.overlane)))
-}
-
 fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
     let names = nodes.iter().map(|node| match &node.claimed_name {
         Some(name) => format!("{} (calls itself {name})", node.did),
@@ -174,8 +166,8 @@ fn ticket(issued: &InvitationReport, overlane: &str) -> Option<Step> {
             "devices that first link after that are refused",
         ),
         "closed" => (
-            "was closed by a restore".to_owned(),
-            "new devices are refused; do not reopen it if you revoked it after the backup",
+            "was closed by a restore or a removal".to_owned(),
+            "new devices are refused; do not reopen it if a removed member has it, or if you revoked it after the backup",
         ),
         _ => (format!("expired {at}"), "new devices are refused"),
     };

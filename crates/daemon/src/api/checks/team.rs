@@ -1,85 +1,102 @@
-//! Published names: those that have moved, members without one, and an owner that has stopped publishing.
+//! The team's directory: unusable names, members without one, and names and tags that only this node has.
 
-use std::collections::BTreeSet;
+use overlane_core::Did;
+use overlane_runtime::membership::{Membership, PublishedName};
 
 use super::words::list;
 use super::{Facts, Severity, Step};
-use crate::api::OverlayReport;
+use crate::api::counted;
 
-pub(super) fn steps(facts: &Facts, report: &OverlayReport) -> Vec<Step> {
-    let (contacts, overlane) = (&facts.contacts, facts.overlane.as_str());
-    let membership = facts.membership.as_ref();
-    let Some(membership) = membership.filter(|membership| !membership.names().is_empty()) else {
+pub(super) fn steps(facts: &Facts) -> Vec<Step> {
+    let Some(team) = facts.membership.as_deref() else {
         return Vec::new();
     };
-    let (names, mut steps) = (membership.names(), Vec::new());
-    let mut warn = |found: String, meaning: &'static str, remedy: String| {
-        let step = Step::good("team", "check the published names", found);
-        steps.push(step.but(Severity::Routine, meaning, remedy));
+    let governs = team.is_owner() || team.is_admin();
+    let local = if governs {
+        facts.contacts.unpublished(team)
+    } else {
+        Vec::new()
     };
-    for held in names.iter() {
-        let Some(name) = contacts.moved_name(held.account) else {
-            continue;
-        };
-        let mut remedy =
-            format!("if the owner confirms the move, `{overlane} member accept {name}`");
-        let meaning = match contacts.resolve(&name, []) {
-            Ok(found) if found.did == held.account => continue,
-            Ok(_) => {
-                if contacts.refuse_conflict(&name).is_ok() {
-                    remedy += &format!(" and `{overlane} contact remove {name}`");
-                }
-                "on this node, the name still leads to a contact, which is another account"
-            }
-            Err(_) => "this node knew another account by that name, and refuses to use it",
-        };
-        warn(
-            format!("the name {name} has moved to {}", held.account),
-            meaning,
-            remedy,
-        );
-    }
-    let confining = report.invitations.iter().filter(|issued| issued.confined);
-    let confined = BTreeSet::from_iter(confining.flat_map(|issued| &issued.admitted));
-    let mut unnamed = Vec::from_iter(
-        report
-            .members
-            .iter()
-            .filter(|member| member.state == "member"),
-    );
-    unnamed.retain(|member| {
-        let is_relevant = |did| membership.is_owner() || did == membership.account();
-        member
-            .did
-            .parse()
-            .is_ok_and(|did| is_relevant(did) && names.held_by(did).is_none())
-            && !confined.contains(&member.did)
-    });
-    if let Some(first) = unnamed.first() {
-        let program = if membership.is_owner() {
-            overlane
-        } else {
-            "overlane"
-        };
-        warn(
-            format!(
-                "no name is published for {}",
-                list(unnamed.iter().map(|member| member.did.clone()), ", ")
-            ),
-            "a member gets none if it gave none, if its name is taken or hexadecimal, or if an administrator admitted it",
-            format!(
-                "on the owner's node, `{program} member rename {} NAME`",
-                first.did
-            ),
-        );
-    }
+    let names = team
+        .names()
+        .iter()
+        .filter_map(|held| unusable(held, facts, team));
+    names
+        .chain(unpublished(&local, facts))
+        .chain(unnamed(&local, facts, team))
+        .collect()
+}
 
-    if membership.is_owner() && report.publishes_names == Some(false) {
-        warn(
-            "the overlay has published names, but overlay.names is off".to_owned(),
-            "new members and renames are not published",
-            format!("`{overlane} config set overlay.names true`, and restart the node"),
-        );
+fn warning(found: String, meaning: &'static str, remedy: String) -> Step {
+    Step::good("team", "check the directory", found).but(Severity::Routine, meaning, remedy)
+}
+
+/// How to run a command that needs an administrator.
+fn as_admin(command: &str, facts: &Facts, team: &Membership) -> String {
+    if team.is_owner() || team.is_admin() {
+        return format!("`{} {command}`", facts.overlane);
     }
-    steps
+    format!("on the owner's or an administrator's node, `overlane {command}`")
+}
+
+fn unusable(held: &PublishedName, facts: &Facts, team: &Membership) -> Option<Step> {
+    let PublishedName { name, account, .. } = held;
+    if let Some(rival) = held.rival {
+        return Some(warning(
+            format!("the name {name} is given to {account} and to {rival}"),
+            "two administrators gave it at the same time, so it leads to neither",
+            as_admin(&format!("member rename {rival} NAME"), facts, team),
+        ));
+    }
+    facts.contacts.moved_name(*account)?;
+    Some(warning(
+        format!("the name {name} has moved to {account}"),
+        "this node knew another account by that name, and refuses to use it",
+        format!(
+            "if an administrator confirms the move, `{} member accept {name}`",
+            facts.overlane
+        ),
+    ))
+}
+
+fn unpublished(local: &[Did], facts: &Facts) -> Option<Step> {
+    (!local.is_empty()).then(|| {
+        warning(
+            format!(
+                "only this node has the names or tags of {}",
+                counted(local.len(), "member")
+            ),
+            "if this node is lost, they are lost too, unless a backup has them",
+            format!(
+                "`{} member import` publishes them to all members that are not confined",
+                facts.overlane
+            ),
+        )
+    })
+}
+
+fn unnamed(local: &[Did], facts: &Facts, team: &Membership) -> Option<Step> {
+    let mut unnamed = Vec::from_iter(team.roster().entries().map(|(did, _)| did));
+    unnamed.retain(|&did| {
+        // A member is told only if it has colleagues with names, which an overlay from an earlier release may lack.
+        let is_own = did == team.account() && team.names().iter().nth(1).is_some();
+        (team.is_owner() || is_own)
+            && did != team.owner()
+            && team.check(did).is_ok()
+            && team
+                .names()
+                .entry(did)
+                .is_none_or(|entry| entry.name.is_empty())
+            && !team.confines(did)
+            && !local.contains(&did)
+    });
+    let first = unnamed.first()?;
+    Some(warning(
+        format!(
+            "no name is published for {}",
+            list(unnamed.iter().map(Did::to_string), ", ")
+        ),
+        "a member gets none if it gave none, or if its name is taken or hexadecimal",
+        as_admin(&format!("member rename {first} NAME"), facts, team),
+    ))
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use overlane_core::Did;
 use overlane_core::catalogue::Entry;
-use overlane_runtime::contacts::{ContactList, NameDoubt};
+use overlane_runtime::contacts::ContactList;
 
 use crate::api::delivery::{ConsumerReport, ConsumersReport, JobReport};
 use crate::api::{
@@ -233,40 +233,6 @@ fn connection(role: &str, leaf: &LeafReport) -> String {
         (Some(gateway), true) => format!("{role} via {gateway}, not registered in the ring"),
         (Some(gateway), false) => format!("{role} via {gateway}"),
     }
-}
-
-/// The selected doubts, if there are any.
-pub fn describe_doubts(
-    contacts: &ContactList,
-    is_selected: impl Fn(Did, NameDoubt) -> bool,
-) -> Option<String> {
-    let mut doubts = Vec::from_iter(contacts.name_doubts());
-    // A hidden published name has a warning and a remedy of its own.
-    doubts.retain(|&(did, doubt)| {
-        is_selected(did, doubt) && !matches!(doubt, NameDoubt::Shadowing(_))
-    });
-    // A long list is cut short.
-    doubts.sort_by_key(|&(_, doubt)| doubt == NameDoubt::Claimed);
-    let sentences = doubts.iter().map(|&(did, doubt)| {
-        let name = contacts.name(did).unwrap_or_default();
-        match doubt {
-            NameDoubt::Contested(rival) => {
-                format!("the name {name} is claimed twice, also by {rival}")
-            }
-            NameDoubt::Disputed => {
-                format!("the member named {name} has a newer certificate with another name")
-            }
-            _ => format!("the name {name} and its tags are only claimed, without a certificate"),
-        }
-    });
-    (!doubts.is_empty()).then(|| list(sentences, "; "))
-}
-
-pub fn doubts_remedy(overlane: &str) -> String {
-    format!(
-        "compare `{overlane} contact list` with `overlane id` on the device; `{overlane} contact add NAME DID` confirms a name, or gives \
-         another"
-    )
 }
 
 /// The code in parentheses that a message ends with.

@@ -20,7 +20,7 @@ import { clock, command, count, duration, number, short } from "./words.js";
  * @property {string | null} version
  * @property {number | null} backlog
  * @typedef {{ id: string, state: string, expires_ms: number, uses: number, admitted: string[], tags: string[] }} Invitation
- * @typedef {{ role: string, publishes_names?: boolean | null, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[], refused?: { did: string, error: string }[] }} Overlay
+ * @typedef {{ role: string, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[], refused?: { did: string, error: string }[] }} Overlay
  */
 
 const PAGE_ROWS = 25;
@@ -243,7 +243,7 @@ export function describeMember(did) {
   return {
     title: name ?? short(did),
     content: el("dl", { class: "facts" }, facts.map((fact) => fact && el("div", {}, el("dt", {}, fact[0]), el("dd", {}, fact[1])))),
-    rename: Boolean(overlay.publishes_names) && !isRemoved && "Rename",
+    rename: ["owner", "admin"].includes(overlay.role) && !isRemoved && "Rename",
     change: mayInvite(overlay) && !isOwner && (isRemoved ? "Readmit" : "Remove from overlay"),
   };
 }

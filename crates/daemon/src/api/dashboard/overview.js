@@ -176,7 +176,7 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
   checkPresence(overlay, status.did);
   const others = othersIn(overlay, status.did);
   const { online, offline, unknown } = tally(others);
-  const named = others.filter((member) => overlay.publishes_names && member.published_name !== null && !removed.has(member.did));
+  const named = others.filter((member) => ["owner", "admin"].includes(overlay.role) && member.published_name !== null && !removed.has(member.did));
   const published = new Set(named.map((member) => member.did));
   const listed = new Set(contacts.map((entry) => entry.did));
   const colleagues = others.filter((member) => member.name !== null && !removed.has(member.did) && !listed.has(member.did));

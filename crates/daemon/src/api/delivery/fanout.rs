@@ -57,10 +57,6 @@ pub(in crate::api) async fn send_many(
         (None | Some(false), Some(tag)) => (members.with_tag(tag)?, contacts.tagged(tag)?),
         _ => return Err(bad_request("give either all=true or tag=TAG")),
     };
-    let mut doubts = contacts.name_doubts().into_iter();
-    crate::api::name_doubts::note(doubts.find(|(did, doubt)| {
-        *doubt == overlane_runtime::contacts::NameDoubt::Claimed && left_out.contains(did)
-    }));
     left_out.retain(|did| audience.recipients.binary_search(did).is_err());
     let goal = params.until.unwrap_or_default();
     if goal == Goal::Receipt {
@@ -116,7 +112,7 @@ impl Daemon {
         let recipients = status.recipients.iter().map(|it| RecipientStatus {
             id: id_text(it.id),
             to: it.to.to_string(),
-            to_name: contacts.name(it.to).map(str::to_owned),
+            to_name: contacts.display_name(it.to),
             to_published_name: contacts.published_name(it.to),
             state: it.state.name().to_owned(),
             problem: it.problem.map(str::to_owned),

@@ -202,7 +202,7 @@ fn named_posts<B>(
             written_ms: post.written_ms,
             epoch: post.epoch,
             text: text.flatten(),
-            author_name: contacts.name(post.author).map(str::to_owned),
+            author_name: contacts.display_name(post.author),
             author_published_name: contacts.published_name(post.author),
             hidden: body.is_none() && !contacts.shows_posts(post.author),
             body,

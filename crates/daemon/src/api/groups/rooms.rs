@@ -86,12 +86,6 @@ async fn named(node: &Node, text: &str) -> Result<Group, ApiError> {
     }
 }
 
-fn name_of(daemon: &Daemon, member: Did) -> Option<String> {
-    daemon
-        .name_of(member)
-        .or_else(|| daemon.published_name(member))
-}
-
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
@@ -209,7 +203,7 @@ pub(in crate::api) async fn presence(
             let line = change.map(|change| PresenceLine {
                 change: change.name().to_owned(),
                 member: change.member().map(|member| member.to_string()),
-                name: change.member().and_then(|member| name_of(&daemon, member)),
+                name: change.member().and_then(|member| daemon.name_of(member)),
             });
             Some((line, presence))
         }
@@ -240,7 +234,7 @@ pub(in crate::api) async fn who(daemon: Shared, params: WhoParams) -> Answer<Who
     };
     let present = |member: Did| PresentMember {
         member: member.to_string(),
-        name: name_of(&daemon, member),
+        name: daemon.name_of(member),
     };
     Ok(WhoReport {
         group: group.id().to_string(),

@@ -136,9 +136,7 @@ impl Daemon {
 
     /// The account that a request identifies.
     pub(super) async fn resolve(&self, text: &str) -> Result<Did, ApiError> {
-        let resolved = self.identify(text).await;
-        super::name_doubts::note_shadowing(&self.node.contacts().list(), text);
-        Ok(resolved?.did)
+        Ok(self.identify(text).await?.did)
     }
 
     /// Resolves text, and marks the response if a published name that may be outdated has decided it.
@@ -165,14 +163,9 @@ impl Daemon {
         }
     }
 
-    /// The account to remove from the overlay or from a group, for which a warning would come too late.
-    pub(super) async fn resolve_for_removal(&self, text: &str) -> Result<Did, ApiError> {
-        Ok(self.node.members().resolve_for_removal(text).await?)
-    }
-
-    /// An account's name, if it is a contact.
+    /// An account's contact name, or else its published one.
     pub(super) fn name_of(&self, did: Did) -> Option<String> {
-        self.node.contacts().list().name(did).map(str::to_owned)
+        self.node.contacts().list().display_name(did)
     }
 
     pub(super) fn published_name(&self, did: Did) -> Option<String> {
@@ -202,7 +195,6 @@ impl Daemon {
     /// Resolves a request's destination. If the text contains a public key, the node learns it.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
         let peer = self.identify(text).await?;
-        super::name_doubts::note(self.node.contacts().list().doubt_about(text));
         self.node.members().refuse_removed(peer.did)?;
         if let Some(account) = peer.key
             && !self.recent_keys.contains(peer.did)

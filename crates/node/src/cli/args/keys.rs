@@ -14,14 +14,11 @@ use super::values::{DAY_MS, days, file_or_stdin, real_path};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Init {
-    /// Create a private overlay: a network that only accounts invited by this node can use
-    #[arg(long)]
-    pub(in crate::cli) private: bool,
-    /// Create a private overlay with the settings of `start --team`; with --if-missing, an existing owner gets them too
-    #[arg(long)]
+    /// Found a team, as `start --team` does; with --if-missing, an existing owner gets its mail settings too
+    #[arg(long, alias = "private", overrides_with = "team")]
     pub(in crate::cli) team: bool,
     /// Let anyone who knows a URL of this node join it and send to it, instead of founding a team
-    #[arg(long, conflicts_with_all = ["private", "team"])]
+    #[arg(long, conflicts_with = "team")]
     pub(in crate::cli) open: bool,
     /// The network number; only nodes with the same number can link [default: 1]
     #[arg(long, value_name = "NUMBER")]

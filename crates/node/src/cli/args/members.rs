@@ -9,7 +9,7 @@ use overlane_runtime::input::parse_duration;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Invite {
-    /// In a private overlay: the contact name for the account that uses the ticket
+    /// In a team: the name for the account that uses the ticket
     #[arg(conflicts_with = "uses")]
     pub(in crate::cli) name: Option<String>,
     /// The URL at which others reach this node, if it differs from the listen address
@@ -23,13 +23,13 @@ pub(in crate::cli) struct Invite {
     /// In a private overlay: how many accounts the ticket admits [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) uses: Option<u32>,
-    /// With --uses: keep the ticket valid when an account that it admitted is removed
+    /// With --uses: keep the ticket when an account that it admitted is removed; with --tag, that closes it
     #[arg(long, requires = "uses")]
     pub(in crate::cli) shared: bool,
     /// In a private overlay: nodes that use the ticket accept messages only from the owner and the administrators
     #[arg(long)]
     pub(in crate::cli) confined: bool,
-    /// In a private overlay: make every account that uses the ticket a contact with this tag; repeatable
+    /// In a team: a tag for every account that uses the ticket; repeatable
     #[arg(long = "tag", value_name = "TAG")]
     pub(in crate::cli) tags: Vec<String>,
 }
@@ -38,7 +38,7 @@ pub(in crate::cli) struct Invite {
 pub(in crate::cli) enum Member {
     /// List the owner, the members and this node's invitations
     ///
-    /// A terminal shows each member's name, role and presence, the messages that wait for it, and its tags.
+    /// A terminal shows each member's name, role and presence, the messages that wait for it, its tags and its confinement.
     /// --verbose, or a pipe, adds dates and versions. Nodes that this one refuses are listed with the reason.
     #[command(
         after_help = "Example: overlane member list --json\n         overlane member list --ping"
@@ -50,7 +50,7 @@ pub(in crate::cli) enum Member {
         #[arg(long)]
         ping: bool,
     },
-    /// Change the name that a team's owner publishes for a member
+    /// Change a member's name in the team's directory
     #[command(after_help = "Example: overlane member rename ben ben-desktop")]
     Rename {
         /// The member's name or DID, or self
@@ -58,24 +58,69 @@ pub(in crate::cli) enum Member {
         /// 1 to 32 letters, digits or the characters - _ . @
         name: String,
     },
-    /// Accept that a published name has moved to another account
+    /// Give a member tags in the team's directory
+    #[command(after_help = "Example: overlane member tag shop7 shop north")]
+    Tag {
+        /// The member's name or DID, or self
+        member: String,
+        /// 1 to 32 letters, digits or the characters - _ . @, in any case
+        #[arg(value_name = "TAG", required = true)]
+        tags: Vec<String>,
+    },
+    /// Take tags from a member
+    #[command(after_help = "Example: overlane member untag shop7 north")]
+    Untag {
+        /// The member's name or DID, or self
+        member: String,
+        /// The tags to take
+        #[arg(value_name = "TAG", required = true)]
+        tags: Vec<String>,
+    },
+    /// Remove a member, and print a ticket with its name, tags and confinement
     ///
-    /// Until then, this node refuses to use the name. A contact of that name is renamed, unless you added it.
+    /// Members follow the name to the machine that joins with that ticket. The command lists the old machine's
+    /// waiting mail, and those of this node's groups that it owned. Repeat it if the ticket is lost.
+    #[command(after_help = "Example: overlane member replace shop1")]
+    Replace {
+        /// The member's name or DID
+        member: String,
+        /// Keep the invitation that admitted the old machine valid for other accounts
+        #[arg(long)]
+        keep_ticket: bool,
+        /// The URL at which the new machine reaches this node, as for `invite`; repeatable
+        #[arg(long, value_name = "URL")]
+        url: Vec<String>,
+        /// How long the ticket is valid, such as 30m; at most 365d [default: 7d]
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        expires: Option<Duration>,
+    },
+    /// Publish the names and tags that this node's contacts have for members
+    ///
+    /// Releases before 0.13.0 kept them only here. Every member that is not confined can then read them, and they
+    /// outlast this node. Its older tickets publish their names and tags from then on.
+    #[command(
+        after_help = "Example: overlane member import\n\nExit code 1 if a member was skipped."
+    )]
+    Import,
+    /// Accept that a name has moved, and follow the moves that administrators order from now on
+    ///
+    /// A node that joined before 0.13.0 needs this once. A contact that the name has moved from becomes NAME-old.
     #[command(after_help = "Example: overlane member accept ben")]
     Accept {
-        /// The name
-        name: String,
+        /// The name; without one, only agree to follow moves
+        name: Option<String>,
     },
     /// Remove a member, and revoke the invitation that admitted it
     ///
     /// Run this on the owner's or an administrator's node. Online members close their links to the
     /// account at once. An offline member does so when it next links to an informed member.
+    /// A --shared ticket is closed if it gives tags, and otherwise stays open.
     /// Servers set its uncollected mail aside until it expires. Repeat the command to count that mail again.
     #[command(after_help = "Example: overlane member remove ben")]
     Remove {
         /// The member's DID or name
         did: String,
-        /// Keep that invitation valid for other accounts, if this node issued it
+        /// Keep that invitation valid for other accounts
         #[arg(long)]
         keep_ticket: bool,
     },
@@ -91,7 +136,7 @@ pub(in crate::cli) enum Member {
         #[arg(long)]
         discard_mail: bool,
     },
-    /// Make a member an administrator, who can invite and remove while the owner is offline
+    /// Make a member an administrator, who can invite, name, tag and remove while the owner is offline
     #[command(after_help = "Example: overlane member appoint ann")]
     Appoint {
         /// The member's DID or contact name
@@ -120,13 +165,13 @@ pub(in crate::cli) enum Member {
         /// The file that `member recovery-key` wrote, or - for standard input
         file: PathBuf,
     },
-    /// Revoke an invitation, or end its adoption; the accounts that it admitted stay members
+    /// Revoke an invitation; the accounts that it admitted stay members
     #[command(after_help = "Example: overlane member revoke 3fa85f6457174562")]
     Revoke {
         /// The invitation's id, as `overlane member list` shows it, or its ticket
         id: String,
     },
-    /// Extend an invitation, or reopen one that has expired or that a restore has closed
+    /// Extend an invitation, or reopen one that has expired or that a restore or a removal has closed
     ///
     /// The ticket stays the same, so devices that enrol with it need no change. Removed accounts stay out.
     #[command(after_help = "Example: overlane member extend 3fa85f6457174562 --expires 365d")]
@@ -139,17 +184,6 @@ pub(in crate::cli) enum Member {
         /// How many accounts it admits in all [default: unchanged]
         #[arg(long, value_name = "NUMBER")]
         uses: Option<u32>,
-    },
-    /// Name and tag the members that joined with a former owner's shared ticket
-    ///
-    /// It applies to those that have linked to this node, and to the others when they do. It admits nobody.
-    #[command(after_help = "Example: overlane member adopt 3fa85f6457174562 --tag sensor")]
-    Adopt {
-        /// The ticket, or its id, which `overlane member list` shows for each member without a name
-        id: String,
-        /// A tag for each of them; repeatable
-        #[arg(long = "tag", value_name = "TAG")]
-        tags: Vec<String>,
     },
     /// Leave the private overlay; the node then links to nobody until it joins or founds another
     ///

@@ -60,11 +60,8 @@ pub(in crate::cli) struct Enrol {
     /// With --enrol: the ticket, instead of those variables
     #[arg(requires = "enrol")]
     pub(in crate::cli) ticket: Option<String>,
-    /// With --enrol: own a private overlay
-    #[arg(long, requires = "enrol")]
-    pub(in crate::cli) private: bool,
-    /// With --enrol: own a private overlay with the settings of `start --team`
-    #[arg(long, requires = "enrol")]
+    /// With --enrol: own a team, as `start --team` does
+    #[arg(long, alias = "private", overrides_with = "team", requires = "enrol")]
     pub(in crate::cli) team: bool,
     /// With --enrol: refuse to run without a ticket to a private overlay or the order to own one, as after a mistake in the environment
     #[arg(long, requires = "enrol")]

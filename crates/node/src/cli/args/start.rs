@@ -21,17 +21,18 @@ pub(in crate::cli) struct Start {
     /// A ticket from `overlane invite`, or - for standard input
     // Several words, because the shell splits a ticket that was wrapped.
     pub(in crate::cli) ticket: Vec<String>,
-    /// Own a private overlay: a network that only accounts invited by this node can use
-    #[arg(long, conflicts_with = "ticket")]
-    pub(in crate::cli) private: bool,
-    /// Own a private overlay whose members know each other by name, and hold their mail for a week
+    /// Own a team: only invited accounts can use it, they know each other by name, and their mail is held for a week
     ///
-    /// This is --private with the settings overlay.names, inbox.lifetime_ms and inbox.copies. A new home founds such a
-    /// team by default; with this flag, OVERLANE_OPEN does not end it.
-    #[arg(long, conflicts_with = "ticket")]
+    /// A new home founds a team by default; with this flag, OVERLANE_OPEN does not end it. --private means the same.
+    #[arg(
+        long,
+        alias = "private",
+        overrides_with = "team",
+        conflicts_with = "ticket"
+    )]
     pub(in crate::cli) team: bool,
     /// Let anyone who knows a URL of this node join it and send to it, from now on; a ticket to an open network needs this
-    #[arg(long, conflicts_with_all = ["private", "team"])]
+    #[arg(long, conflicts_with = "team")]
     pub(in crate::cli) open: bool,
     /// Run as a leaf from now on: outside the ring, as for a device or a laptop
     #[arg(long)]

@@ -86,12 +86,19 @@ pub(in crate::cli) fn send_many(
 
 fn known_tags(home: &Home) -> String {
     let contacts = names::load(home).unwrap_or_default().list();
-    let tags: BTreeSet<_> = contacts
+    let mut tags: BTreeSet<_> = contacts
         .iter()
         .flat_map(|it| contacts.tags(it.did))
         .collect();
+    if let Some(team) = crate::cli::team::saved(home) {
+        let listed = team
+            .names()
+            .entries()
+            .flat_map(|entry| team.tags_of(entry.account));
+        tags.extend(listed.map(str::to_owned));
+    }
     match tags.is_empty() {
-        true => "no contact has a tag".to_owned(),
+        true => "no member or contact has a tag".to_owned(),
         false => format!("the tags are {}", depths::list(tags, ", ")),
     }
 }

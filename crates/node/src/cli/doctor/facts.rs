@@ -46,7 +46,7 @@ pub(super) fn of_stopped(home: &Home, damaged: &[Step], output: &Output) -> Vec<
 /// The facts about contacts and members, and a failed step if the membership cannot be read.
 fn of_home(home: &Home, output: &Output) -> (Facts, Vec<Step>) {
     let (mut facts, mut steps) = (with_contacts(home, output), Vec::new());
-    facts.membership = team::saved(home).map(Arc::new);
+    facts.membership = home.read_membership().ok().flatten().map(Arc::new);
     // Only the review of a restore needs each member's details.
     match members::load(home, home.restore_review().is_some()) {
         Ok(report) => facts.overlay = Some(report),

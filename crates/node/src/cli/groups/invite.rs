@@ -5,16 +5,10 @@ use overlane_node::home::Home;
 
 use crate::cli::args::GroupInvite;
 use crate::cli::output::{Done, Failure, Output, names, notice};
-use crate::cli::{name_doubts, request, shell_word, team};
+use crate::cli::{request, shell_word, team};
 
 /// Prints only the ticket on standard output, so that scripts can capture it.
 pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<Done, Failure> {
-    if args.account.is_empty() {
-        name_doubts::warn(None, args.tag.as_deref(), output);
-    }
-    for account in &args.account {
-        name_doubts::warn(Some(account), None, output);
-    }
     let is_by_name = !args.account.is_empty();
     let mut asked = GroupInvitationRequest::default();
     match args.account.as_slice() {

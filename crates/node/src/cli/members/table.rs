@@ -17,8 +17,7 @@ const PINGED_MAX: usize = 64;
 
 /// Whether the list should check who answers without being asked.
 pub(super) fn needs_ping(report: &OverlayReport) -> bool {
-    let is_running = report.publishes_names.is_some();
-    is_running
+    report.running
         && report
             .members
             .iter()
@@ -53,7 +52,7 @@ pub(super) fn describe(report: &OverlayReport, overlane: &str) -> Text {
         .filter(|issued| issued.state != "used" || issued.shared)
     {
         let state = match issued.expires_ms {
-            0 => "closed by a restore".to_owned(),
+            0 => "closed".to_owned(),
             at_ms if issued.state == "open" => {
                 format!("open for {}", span(at_ms.saturating_sub(now_ms())))
             }
@@ -99,8 +98,11 @@ fn row(member: &MemberReport, report: &OverlayReport) -> [String; 4] {
     if let Some(count @ 1..) = member.backlog {
         remarks.push(format!("backlog {count}"));
     }
-    if let Some(doubt) = &member.name_doubt {
-        remarks.push(format!("name {doubt}"));
+    if let Some(name) = &member.contested_name {
+        remarks.push(format!("name {name} is contested"));
+    }
+    if member.confined {
+        remarks.push("confined".to_owned());
     }
     // A name that a tag has generated contains the start of the DID.
     if let Some((prefix, claimed)) = member.did.get(..8).zip(member.claimed_name.as_ref())

@@ -35,7 +35,7 @@ pub(in crate::cli) fn serve(home: &Home, mut args: Run, output: &Output) -> Resu
         ));
         args.name = args.name.and(Some(short));
     }
-    if args.enrol.team {
+    if args.enrol.team || is_private_by_environment().unwrap_or(false) {
         let settings = home.team_settings(&args.sources());
         args.set.set.extend(
             settings
@@ -178,7 +178,7 @@ fn refuse_open(home: &Home, args: &Run) -> Result<(), Failure> {
 }
 
 fn enrol(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
-    let owns = args.enrol.private || args.enrol.team || is_private_by_environment()?;
+    let owns = args.enrol.team || is_private_by_environment()?;
     if owns && args.open {
         return Err(usage("a node is either open or owns a private overlay")
             .with_remedy("remove --open, or OVERLANE_PRIVATE"));
@@ -252,7 +252,9 @@ fn apply(home: &Home, ticket: &NodeTicket, args: &Run, output: &Output) -> Resul
         return Err(MembershipError::Closed.into());
     }
     peers::add_without_daemon(home, &url)?;
-    join::save_name(home, &ticket.node, false, output);
+    if ticket.invitation.is_none() {
+        join::save_name(home, &ticket.node, false, output);
+    }
     Ok(())
 }
 

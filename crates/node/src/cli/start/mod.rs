@@ -104,8 +104,7 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     if let Some(joined) = &mut started.joined {
         joined.await_link(home, args.wait, output)?;
     }
-    let has_founded =
-        args.team || (started.created && !args.private && !started.open && ticket.is_none());
+    let has_founded = args.team || (started.created && !started.open && ticket.is_none());
     if has_founded && !started.was_running && started.name.is_some() && started.url.is_some() {
         team::await_own_name(home);
     }
@@ -184,7 +183,7 @@ impl Steps<'_> {
         if created {
             self.create()?;
         }
-        if self.args.private || self.args.team {
+        if self.args.team {
             self.make_private(was_running)?;
         } else if self.args.open {
             members::make_open(home)?;
@@ -239,7 +238,7 @@ impl Steps<'_> {
             return Err(MembershipError::Closed.into());
         }
         let key_lock = identity::configured_lock(&configured)?;
-        let is_private = is_invited || self.args.private || self.args.team;
+        let is_private = is_invited || self.args.team;
         let mut config = Config {
             open: !is_private && (self.args.open || configured.open),
             ..Config::default()

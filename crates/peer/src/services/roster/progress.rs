@@ -63,9 +63,7 @@ impl Arrivals {
 
     fn expects_names(&self, membership: &Membership) -> bool {
         let names = membership.names();
-        let own = membership.account();
-        // The owner learns a newcomer's key after its name, so an entry with a key is final even without a name.
-        let is_published = names.held_by(own).is_some() || names.key(own).is_some();
+        let is_published = names.entry(membership.account()).is_some();
         match self.pages_due {
             Some(0) => self.is_newcomer && !is_published,
             Some(_) => true,
@@ -96,7 +94,7 @@ impl Peer {
             return GossipProgress::Complete;
         };
         let agrees = state.gossip.agrees_with(gate, remote, now.steady_ms) == Some(true);
-        let needs_names = !membership.is_confined() && !membership.is_owner();
+        let needs_names = membership.follows_names();
         if !(agrees || arrivals.has_roster) || (needs_names && arrivals.expects_names(&membership))
         {
             GossipProgress::Due {

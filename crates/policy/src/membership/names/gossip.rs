@@ -3,7 +3,8 @@
 //! A node offers the ids of its pages on a new link and after a change. The neighbour requests those that it lacks.
 //! The offer is repeated until the request is empty, which repairs a lost message.
 //!
-//! Invariant: neighbours that agree exchange nothing, and neither do the nodes of an overlay without names.
+//! Invariants: neighbours that agree exchange nothing. A confined neighbour is sent only the administrators' pages and
+//! its own.
 
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
@@ -14,7 +15,7 @@ use crate::membership::Membership;
 /// The delay before an offer is repeated. It doubles each time.
 const RETRY_MS: u64 = 4_000;
 
-/// The most offers of the same pages on one link. Releases without names never answer.
+/// The most offers of the same pages on one link.
 const OFFERS_MAX: u32 = 9;
 
 /// The rate for all neighbours together. A new name reaches 200 of them in about a second.
@@ -35,6 +36,10 @@ pub struct NameGossip {
     announced: Vec<NamePageId>,
     /// The neighbours that have not confirmed them.
     neighbours: OrderedMap<Did, Neighbour>,
+    /// The neighbours that have said that they are confined, which the directory may not know.
+    confined: OrderedSet<Did>,
+    /// The pages that each confined neighbour has confirmed. Most changes of the directory leave them as they are.
+    confirmed: OrderedMap<Did, Vec<NamePageId>>,
     due: OrderedSet<(u64, Did)>,
     rounds: u64,
     /// When the rate will have paid for everything sent.
@@ -49,15 +54,18 @@ struct Neighbour {
     round: Option<u64>,
     /// Oldest first. The newest is sent first, so that a newcomer pins no name which has moved since.
     requested: Vec<NamePageId>,
+    /// Its last offer, if it is confined.
+    offered: Option<Vec<NamePageId>>,
 }
 
 impl NameGossip {
     /// A link opened.
     pub fn link_up(&mut self, membership: &Membership, remote: Did, now_ms: u64) {
+        self.confirmed.remove(&remote);
         let due_ms = self
             .take(remote)
             .map_or(now_ms, |neighbour| neighbour.due_ms.min(now_ms));
-        if membership.names.pages.ids().next().is_some() && !has_confined(membership, remote) {
+        if membership.names.pages.ids().next().is_some() {
             self.schedule(remote, Neighbour::default(), due_ms);
         }
     }
@@ -65,6 +73,8 @@ impl NameGossip {
     /// The last link to `remote` closed.
     pub fn link_down(&mut self, remote: Did) {
         self.take(remote);
+        self.confined.remove(&remote);
+        self.confirmed.remove(&remote);
     }
 
     /// The membership has changed.
@@ -77,15 +87,20 @@ impl NameGossip {
         let ids = Vec::from_iter(membership.names.pages.ids());
         if ids != self.announced {
             self.announced = ids;
-            linked.for_each(|remote| self.link_up(membership, remote, now_ms));
+            for remote in linked {
+                let confirmed = self.confirmed.get(&remote);
+                if confirmed.is_none_or(|ids| *ids != self.ids_for(membership, remote)) {
+                    self.link_up(membership, remote, now_ms);
+                }
+            }
         }
     }
 
     /// The answer to a neighbour's offer.
     pub fn answer(membership: &Membership, mut offer: NamePageList) -> RosterMessage {
-        offer
-            .ids
-            .retain(|id| !membership.is_confined() && membership.names.pages.get(*id).is_none());
+        let held = OrderedSet::from_iter(membership.names.pages.ids());
+        offer.ids.retain(|id| !held.contains(id));
+        offer.is_confined = membership.is_confined();
         RosterMessage::NameRequest(offer)
     }
 
@@ -102,16 +117,26 @@ impl NameGossip {
             .get(&from)
             .is_some_and(|neighbour| neighbour.round == Some(request.round))
             && let Some(mut neighbour) = self.take(from)
-            && !request.ids.is_empty()
         {
+            let was_restricted = self.is_restricted(membership, from);
+            if request.is_confined {
+                self.confined.insert(from);
+            } else {
+                self.confined.remove(&from);
+            }
             neighbour.round = None;
-            neighbour.requested = membership
-                .names
-                .pages
-                .ids()
-                .filter(|id| request.ids.contains(id))
-                .collect();
-            self.schedule(from, neighbour, now_ms);
+            if was_restricted != self.is_restricted(membership, from) {
+                // It has answered an offer of the wrong pages.
+                self.schedule(from, neighbour, now_ms);
+            } else if request.ids.is_empty() {
+                self.confirmed
+                    .extend(neighbour.offered.map(|ids| (from, ids)));
+            } else {
+                let wanted = OrderedSet::from_iter(&request.ids);
+                neighbour.requested = self.ids_for(membership, from);
+                neighbour.requested.retain(|id| wanted.contains(id));
+                self.schedule(from, neighbour, now_ms);
+            }
         }
     }
 
@@ -126,8 +151,7 @@ impl NameGossip {
                 .eq(self.announced.iter().copied());
         is_announced
             && self.neighbours.get(&remote).is_none_or(|neighbour| {
-                // A release without names ignores every offer.
-                let is_answered = neighbour.round.is_none() || neighbour.offers > 1;
+                let is_answered = neighbour.round.is_none();
                 neighbour.offers > 0 && is_answered && neighbour.requested.is_empty()
             })
     }
@@ -152,7 +176,9 @@ impl NameGossip {
                     self.rounds += 1;
                     neighbour.offers += 1;
                     let round = *neighbour.round.get_or_insert(self.rounds);
-                    RosterMessage::NameOffer(NamePageList::new(round, pages.ids().collect()))
+                    let ids = self.ids_for(membership, to);
+                    neighbour.offered = self.is_restricted(membership, to).then(|| ids.clone());
+                    RosterMessage::NameOffer(NamePageList::new(round, ids))
                 }
             };
             let entries = page.map_or(0, |page| page.subject().entries.len() as u64);
@@ -166,6 +192,16 @@ impl NameGossip {
             return Some((to, message));
         }
         None
+    }
+
+    fn is_restricted(&self, membership: &Membership, remote: Did) -> bool {
+        membership.confines(remote)
+            || (self.confined.contains(&remote) && !membership.authority.governs(remote))
+    }
+
+    fn ids_for(&self, membership: &Membership, remote: Did) -> Vec<NamePageId> {
+        let confined = self.is_restricted(membership, remote).then_some(remote);
+        membership.names.pages.offered_to(confined).collect()
     }
 
     fn take(&mut self, remote: Did) -> Option<Neighbour> {
@@ -184,13 +220,4 @@ impl NameGossip {
             },
         );
     }
-}
-
-/// Whether this node admitted the account with a confining ticket.
-fn has_confined(membership: &Membership, account: Did) -> bool {
-    let ticket = membership
-        .invitations()
-        .iter()
-        .rfind(|issued| issued.admitted.contains(&account));
-    ticket.is_some_and(|issued| issued.is_confining) && !membership.authority.governs(account)
 }

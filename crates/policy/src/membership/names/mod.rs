@@ -1,16 +1,19 @@
-//! The published names of an overlay's members, as one node sees them.
+//! A team's directory, as one node sees it: each member's name, tags and confinement.
 //!
-//! The owner signs pages of entries. A node keeps each account's best entry, and the pages that have one.
+//! The owner and the administrators sign pages of entries. A node merges each account's entries, and keeps the pages
+//! that add something.
 //!
 //! Invariants:
 //!
-//! - The entries do not depend on the order in which pages arrive. An old page, or one that a restored owner signs
-//!   from old entries, therefore undoes no rename. The roster alone says who is removed.
-//! - Of the members whose names look alike, only the one that had its name first holds it.
-//! - A node pins each name to the first account that it sees hold it. The name leads to no other account until the
-//!   user accepts the move.
+//! - The entries do not depend on the order in which pages arrive. An old page, or one that a restored administrator
+//!   signs from old entries, therefore undoes no change. The roster alone says who is removed.
+//! - A name that two members have leads to neither, unless an administrator chose it for only one of them.
+//! - A node pins each name to the first account that it sees hold it. The name then moves only by an administrator's
+//!   order, or when the user accepts the move.
 
+mod edits;
 mod gossip;
+mod name;
 mod pages;
 mod queries;
 
@@ -19,59 +22,25 @@ use std::sync::{Arc, OnceLock};
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::overlay::{NAME_PAGES_MAX, NameEntry, ROSTER_ENTRIES_MAX, Roster, SignedNames};
-use overlane_core::wire::cbor::{CborError, Reader, Writer};
-use unicode_normalization::char::is_combining_mark;
+use overlane_core::overlay::{
+    NAME_PAGES_MAX, NameEntry, NamePageId, ROSTER_ENTRIES_MAX, Roster, SignedNames,
+};
+use overlane_core::wire::cbor::{CborError, Reader, Writer, record};
 
 pub use gossip::NameGossip;
+pub use name::{NAME_MAX_CHARS, Name, folded_name, is_name, is_publishable};
 use pages::Pages;
 
 use super::Membership;
+use super::authority::Authority;
 
 /// The most names whose accounts a node remembers. The oldest one that is out of use is evicted.
 pub const NAME_PINS_MAX: usize = 4_096;
 
-/// The longest name.
-pub const NAME_MAX_CHARS: usize = 32;
-
-/// A name of this many hexadecimal digits could be the start of a DID.
-const PREFIX_MIN_DIGITS: usize = 4;
+/// The most former holders that a node remembers for one name.
+const FORMER_MAX: usize = 16;
 
 const _: () = assert!(2 * ROSTER_ENTRIES_MAX < NAME_PINS_MAX);
-
-/// The form in which a name is published and compared: lower case, without the dot that `İ` leaves.
-pub fn folded_name(name: &str) -> String {
-    name.trim().to_lowercase().replace('\u{307}', "")
-}
-
-/// Whether a folded name may be published. It is one shell word, and hides neither `self` nor a DID prefix.
-pub fn is_publishable(name: &str) -> bool {
-    let is_prefix = name.len() >= PREFIX_MIN_DIGITS
-        && name
-            .trim_end_matches('.')
-            .bytes()
-            .all(|byte| byte.is_ascii_hexdigit());
-    is_name(name) && name != "self" && !is_prefix
-}
-
-/// The rule for contact names and published names: one shell word, with nothing that a terminal or a page interprets.
-pub fn is_name(name: &str) -> bool {
-    name.chars().count() <= NAME_MAX_CHARS
-        && name.starts_with(char::is_alphanumeric)
-        && name.chars().all(|letter| {
-            letter.is_alphanumeric() || "-_.@".contains(letter) || is_visible_mark(letter)
-        })
-}
-
-/// Many scripts need marks that are not letters, such as a virama or a tone mark. The default-ignorable marks of
-/// Unicode are drawn as nothing, so they would let two names look the same.
-fn is_visible_mark(letter: char) -> bool {
-    let is_ignorable = matches!(
-        u32::from(letter),
-        0x34f | 0x17b4..=0x17b5 | 0x180b..=0x180f | 0xfe00..=0xfe0f | 0xe0100..=0xe01ef
-    );
-    is_combining_mark(letter) && !is_ignorable
-}
 
 /// A published name and its holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,19 +48,58 @@ fn is_visible_mark(letter: char) -> bool {
 pub struct PublishedName {
     /// The name, in lower case.
     pub name: String,
-    /// The account that the owner has given it to.
+    /// The account that has it.
     pub account: Did,
     /// The other account that this node knew by this name, or by a look-alike. The name is unusable meanwhile.
     pub moved_from: Option<Did>,
+    /// Another member that has this name too, or a look-alike. The name is unusable until one of them is renamed.
+    pub rival: Option<Did>,
 }
 
-/// The names that an overlay's owner has published. They grant nothing.
+record! {
+    /// The account that a name leads to on this node.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct Pin {
+        name: String,
+        shape: u64,
+        account: Did,
+        since_ms: u64,
+        /// The accounts that it has led to before, oldest first.
+        former: Vec<Did> [max FORMER_MAX],
+    }
+}
+
+impl Pin {
+    fn of(entry: &NameEntry) -> Self {
+        Self {
+            name: entry.name.clone(),
+            shape: entry.shape,
+            account: entry.account,
+            since_ms: entry.since_ms,
+            former: Vec::new(),
+        }
+    }
+}
+
+record! {
+    /// The issuer of the ticket that this node joined with.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct Inviter {
+        account: Did,
+        /// Its name in the ticket, or none. It serves until the directory has one, such as before the first link.
+        name: String,
+    }
+}
+
+/// The directory of a team.
 #[derive(Debug, Clone, Default)]
 pub struct PublishedNames {
     pages: Pages,
-    /// The entry with which this node first saw each name held.
-    pins: OrderedMap<String, NameEntry>,
-    /// Each account's best entry.
+    pins: OrderedMap<String, Pin>,
+    inviter: Option<Inviter>,
+    /// Whether this node joined when every move needed its consent, and has not agreed to follow them since.
+    needs_consent: bool,
+    /// Each account's merged entry.
     entries: OrderedMap<Did, Listed>,
     holders: OrderedMap<String, PublishedName>,
 }
@@ -106,39 +114,45 @@ struct Listed {
 /// The other fields follow from these and the roster.
 impl PartialEq for PublishedNames {
     fn eq(&self, other: &Self) -> bool {
-        self.pages.ids().eq(other.pages.ids()) && self.pins == other.pins
+        self.pages.ids().eq(other.pages.ids())
+            && self.pins == other.pins
+            && self.inviter == other.inviter
+            && self.needs_consent == other.needs_consent
     }
 }
 
 impl Eq for PublishedNames {}
 
 impl PublishedNames {
-    /// Whether this node has never had any.
+    /// Whether this node has never had an entry.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.pins.is_empty()
     }
 
-    /// All names in alphabetical order, including those that have moved. A removed member keeps its name on the
-    /// nodes that knew it, until a member gets that name.
+    /// All names in alphabetical order, including the unusable ones. A removed member keeps its name on the nodes
+    /// that knew it, until a member gets that name.
     pub fn iter(&self) -> impl Iterator<Item = &PublishedName> {
         self.holders.values()
     }
 
-    /// Looks up a name, in any case. Check [`moved_from`](PublishedName::moved_from) before using it.
+    /// Looks up a name, in any case. It may be unusable, which [`Membership::account_named`] checks.
     pub fn find(&self, name: &str) -> Option<&PublishedName> {
         self.holders.get(&folded_name(name))
     }
 
-    /// The name that an account holds, even if it has moved.
+    /// The name that an account holds, even if it is unusable.
     pub fn held_by(&self, account: Did) -> Option<&PublishedName> {
-        let held = self.holders.get(&self.entry(account)?.name);
+        let listed = self.entry(account).map(|entry| &entry.name);
+        let listed = listed.filter(|name| !name.is_empty());
+        let name = listed.or(self.inviter.as_ref().map(|inviter| &inviter.name))?;
+        let held = self.holders.get(name);
         held.filter(|held| held.account == account)
     }
 
-    /// The name to show for an account. One that has moved is not shown.
+    /// The name to show for an account. An unusable one is not shown.
     pub fn name(&self, account: Did) -> Option<&str> {
         let held = self.held_by(account)?;
-        held.moved_from.is_none().then_some(held.name.as_str())
+        (held.moved_from.is_none() && held.rival.is_none()).then_some(held.name.as_str())
     }
 
     /// The present name of the account that this node knew by `former`.
@@ -146,7 +160,21 @@ impl PublishedNames {
         self.name(self.pins.get(&folded_name(former))?.account)
     }
 
-    /// An account's public key, if the owner has published it.
+    /// The accounts that a name has led to on this node before its present holder got it, oldest first.
+    pub fn former_holders(&self, name: &str) -> impl Iterator<Item = Did> + use<'_> {
+        let pin = self.pins.get(&folded_name(name));
+        let pending = self.find(name).and_then(|held| held.moved_from);
+        let followed = pin.into_iter().flat_map(|pin| pin.former.iter().copied());
+        followed.chain(pending)
+    }
+
+    /// Whether this node joined with an earlier release, and has yet to [agree](Membership::follow_moves) to follow
+    /// the moves that administrators order.
+    pub fn needs_consent(&self) -> bool {
+        self.needs_consent
+    }
+
+    /// An account's public key, if it is published.
     pub fn key(&self, account: Did) -> Option<&AccountKey> {
         let Listed { entry, key } = self.entries.get(&account)?;
         let decode = || {
@@ -157,72 +185,126 @@ impl PublishedNames {
     }
 
     /// An account's entry, whether or not it holds the name in it.
-    #[doc(hidden)]
     pub fn entry(&self, account: Did) -> Option<&NameEntry> {
         self.entries.get(&account).map(|listed| &listed.entry)
     }
 
     /// Every account's entry.
-    #[doc(hidden)]
     pub fn entries(&self) -> impl Iterator<Item = &NameEntry> {
         self.entries.values().map(|listed| &listed.entry)
     }
 
-    /// The account that this node knows, or once knew, by a name of this shape.
-    #[doc(hidden)]
-    pub fn pinned(&self, shape: u64) -> Option<Did> {
-        Some(self.pins.values().find(|pin| pin.shape == shape)?.account)
+    /// The pages that an account has signed.
+    pub fn pages_of(&self, signer: Did) -> impl Iterator<Item = NamePageId> {
+        self.pages.signed_by(signer)
     }
 
-    /// Recomputes the entries and the holders, and pins new names.
-    fn refresh(&mut self, owner: Did, roster: &Roster) {
-        self.entries.clear();
-        let (mut members, mut removed) = (OrderedMap::new(), Vec::new());
-        for entry in self.pages.prune(owner, roster) {
-            if is_publishable(&entry.name) {
-                match entry.account == owner || !roster.standing(entry.account).removed {
-                    true => _ = members.insert((entry.since_ms, entry.account), entry.clone()),
-                    false => removed.push(entry.clone()),
-                }
-            }
-            let key = OnceLock::new();
-            self.entries.insert(entry.account, Listed { entry, key });
+    pub(super) fn inviter(&self) -> Option<Did> {
+        self.inviter.as_ref().map(|inviter| inviter.account)
+    }
+
+    pub(super) fn set_inviter(&mut self, account: Did) {
+        let name = String::new();
+        self.inviter = Some(Inviter { account, name });
+    }
+
+    /// Logs each name that has got another holder since `before`.
+    pub(super) fn log_moves(&self, before: &Self) {
+        if std::ptr::eq(self, before) {
+            return;
         }
-        removed.retain(|entry| {
-            self.pins
-                .get(&entry.name)
-                .is_some_and(|pin| pin.account == entry.account)
+        for held in self.iter().filter(|held| held.rival.is_none()) {
+            if let Some(pin) = before.pins.get(&held.name)
+                && pin.account != held.account
+                && before.holders.get(&held.name) != Some(held)
+            {
+                let is_followed = held.moved_from.is_none();
+                tracing::warn!(name = held.name, from = %pin.account, to = %held.account, is_followed, "a name has moved");
+            }
+        }
+    }
+
+    /// Recomputes the holders from the entries, pins new names and follows ordered moves.
+    fn assign(&mut self, authority: &Authority, roster: &Roster) {
+        let owner = authority.owner();
+        let is_member = |account| account == owner || !roster.standing(account).removed;
+        let mut alike = OrderedMap::<u64, Vec<&NameEntry>>::new();
+        for Listed { entry, .. } in self.entries.values() {
+            if is_publishable(&entry.name) {
+                alike.entry(entry.shape).or_default().push(entry);
+            }
+        }
+        let by_shape =
+            OrderedMap::from_iter(self.pins.values().map(|pin| (pin.shape, pin.account)));
+        let stand_in = self.inviter.as_ref().filter(|inviter| {
+            let listed = self.entries.get(&inviter.account);
+            is_publishable(&inviter.name)
+                && listed.is_none_or(|listed| listed.entry.name.is_empty())
         });
-        let pinned: OrderedMap<u64, Did> = self
-            .pins
-            .values()
-            .map(|pin| (pin.shape, pin.account))
-            .collect();
-        let mut shapes = OrderedSet::new();
-        self.holders.clear();
-        for mut entry in members.into_values().chain(removed) {
-            if self.holders.contains_key(&entry.name) || !shapes.insert(entry.shape) {
-                continue;
+        let mut holders = OrderedMap::<String, PublishedName>::new();
+        let mut pinned = Vec::new();
+        for entries in alike.values() {
+            // An administrator's choice beats a newcomer's own, even if that member has been removed.
+            let is_ordered = entries.iter().any(|entry| entry.is_ordered);
+            let mut claims = entries.clone();
+            claims.retain(|entry| entry.is_ordered == is_ordered && is_member(entry.account));
+            if claims.is_empty() {
+                claims.extend(entries.iter().find(|entry| {
+                    let pin = self.pins.get(&entry.name);
+                    !is_member(entry.account) && pin.is_some_and(|pin| pin.account == entry.account)
+                }));
             }
-            let (name, account) = (entry.name.clone(), entry.account);
-            let known = self
-                .pins
-                .get(&name)
-                .map(|pin| &pin.account)
-                .or(pinned.get(&entry.shape));
-            let moved_from = known.copied().filter(|known| *known != account);
-            if moved_from.is_none() {
-                entry.key = Vec::new();
-                self.pins.entry(name.clone()).or_insert(entry);
+            for &entry in &claims {
+                let account = entry.account;
+                if let Some(held) = holders.get_mut(&entry.name) {
+                    held.rival.get_or_insert(account);
+                    continue;
+                }
+                let rival = claims
+                    .iter()
+                    .map(|other| other.account)
+                    .find(|other| *other != account);
+                let pin = self.pins.get(&entry.name).map(|pin| pin.account);
+                let invited_by = stand_in.filter(|inviter| inviter.name == entry.name);
+                let known = pin
+                    .or(by_shape.get(&entry.shape).copied())
+                    .or(invited_by.map(|inviter| inviter.account));
+                let from = known.filter(|known| *known != account && rival.is_none());
+                // A former owner's name has always passed to its successor without consent.
+                let is_succession =
+                    account == owner && from.is_some_and(|from| authority.has_governed(from));
+                let is_followed = entry.is_ordered && (!self.needs_consent || is_succession);
+                let moved_from = if is_followed { None } else { from };
+                if rival.is_none() && moved_from.is_none() && pin != Some(account) {
+                    pinned.push((Pin::of(entry), from));
+                }
+                let name = entry.name.clone();
+                holders.insert(
+                    name.clone(),
+                    PublishedName {
+                        name,
+                        account,
+                        moved_from,
+                        rival,
+                    },
+                );
             }
-            self.holders.insert(
-                name.clone(),
-                PublishedName {
-                    name,
-                    account,
-                    moved_from,
-                },
-            );
+        }
+        if let Some(Inviter { account, name }) = stand_in.cloned()
+            && !self.pins.contains_key(&name)
+        {
+            let held = PublishedName {
+                name: name.clone(),
+                account,
+                moved_from: None,
+                rival: None,
+            };
+            holders.entry(name).or_insert(held);
+        }
+        self.holders = holders;
+        let shapes = OrderedSet::from_iter(alike.into_keys());
+        for (pin, from) in pinned {
+            self.pin(pin, from);
         }
         while self.pins.len() > NAME_PINS_MAX
             && let Some(oldest) = (self.pins.values())
@@ -233,54 +315,127 @@ impl PublishedNames {
         }
     }
 
-    /// Forgets the other accounts that had the name in `entry`.
-    fn unpin(&mut self, entry: &NameEntry) {
-        self.pins.retain(|name, pin| {
-            pin.account == entry.account || (*name != entry.name && pin.shape != entry.shape)
-        });
+    /// Pins a name, which may have moved `from` another account.
+    fn pin(&mut self, mut pin: Pin, from: Option<Did>) {
+        if let Some(from) = from {
+            pin.former.extend(
+                self.pins
+                    .remove(&pin.name)
+                    .into_iter()
+                    .flat_map(|old| old.former),
+            );
+            pin.former
+                .retain(|former| ![pin.account, from].contains(former));
+            pin.former.push(from);
+            pin.former
+                .drain(..pin.former.len().saturating_sub(FORMER_MAX));
+            self.pins
+                .retain(|_, other| other.shape != pin.shape || other.account == pin.account);
+        }
+        self.pins.insert(pin.name.clone(), pin);
     }
 
-    /// Writes two items: the pages and the pins.
+    /// Writes four items.
     pub(super) fn encode(&self, writer: &mut Writer) {
         writer.list(&Vec::from_iter(self.pages.signed().cloned()));
         writer.list(&Vec::from_iter(self.pins.values().cloned()));
+        writer.value(&self.inviter).boolean(self.needs_consent);
     }
 
-    /// Reads what [`encode`](Self::encode) wrote. The pages were verified before they were saved.
+    /// Reads what [`encode`](Self::encode) wrote.
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, CborError> {
+        let mut names = Self::saved(reader.list(NAME_PAGES_MAX)?, reader.list(NAME_PINS_MAX)?);
+        names.inviter = reader.value()?;
+        names.needs_consent = reader.boolean()?;
+        Ok(names)
+    }
+
+    /// Reads the pages and the pins of version 5 of the membership file.
+    pub(super) fn decode_version_5(reader: &mut Reader<'_>) -> Result<Self, CborError> {
+        let pages = reader.list(NAME_PAGES_MAX)?;
+        let pins = reader.list::<NameEntry>(NAME_PINS_MAX)?;
+        Ok(Self::saved(pages, pins.iter().map(Pin::of).collect()))
+    }
+
+    /// The pages were verified before they were saved.
+    fn saved(pages: Vec<SignedNames>, pins: Vec<Pin>) -> Self {
         let mut names = Self::default();
-        for page in reader.list::<SignedNames>(NAME_PAGES_MAX)? {
+        for page in pages {
             names.pages.insert(page);
         }
-        for pin in reader.list::<NameEntry>(NAME_PINS_MAX)? {
-            names.pins.insert(pin.name.clone(), pin);
-        }
-        Ok(names)
+        names
+            .pins
+            .extend(pins.into_iter().map(|pin| (pin.name.clone(), pin)));
+        names
     }
 }
 
 impl Membership {
-    /// The names that the owner has published. A confined node has none.
+    /// The team's directory. A confined node has only its own entry and the administrators'.
     pub fn names(&self) -> &PublishedNames {
         &self.names
     }
 
-    /// Accepts that the name which `account` holds has moved to it.
-    pub fn accept_name(&mut self, account: Did) {
-        let entry = self.names.held_by(account).and(self.names.entry(account));
-        if let Some(entry) = entry.cloned() {
-            Arc::make_mut(&mut self.names).unpin(&entry);
+    /// Whether another node can change what this one's names mean.
+    pub fn follows_names(&self) -> bool {
+        !self.is_closed() && (!self.is_owner() || self.admins().next().is_some())
+    }
+
+    /// Lets the name in the ticket of `inviter` lead to it until the directory names it.
+    pub fn name_inviter(&mut self, inviter: Did, name: &str) {
+        if self.names.inviter() == Some(inviter) {
+            let name = folded_name(name);
+            Arc::make_mut(&mut self.names).inviter = Some(Inviter {
+                account: inviter,
+                name,
+            });
             self.refresh_names();
         }
     }
 
-    /// Follows a change of the pages, the roster, the owner or the confinement.
-    pub(super) fn refresh_names(&mut self) {
-        let owner = self.owner();
-        if self.is_confined() {
-            self.names = Arc::default();
-        } else if self.names.pages.ids().next().is_some() {
-            Arc::make_mut(&mut self.names).refresh(owner, &self.roster);
+    /// Accepts that the name which `account` holds has moved to it.
+    pub fn accept_name(&mut self, account: Did) {
+        if let Some(from) = self.names.held_by(account).and_then(|held| held.moved_from)
+            && let Some(pin) = self.names.entry(account).map(Pin::of)
+        {
+            Arc::make_mut(&mut self.names).pin(pin, Some(from));
+            self.refresh_names();
         }
+    }
+
+    /// Agrees to follow the moves that administrators order, including those that wait.
+    pub fn follow_moves(&mut self) {
+        if self.names.needs_consent {
+            Arc::make_mut(&mut self.names).needs_consent = false;
+            self.refresh_names();
+        }
+    }
+
+    /// Keeps the promises of the releases before the directory: moves needed consent, and only an owner with
+    /// published names published those of its guests.
+    pub(super) fn migrate_names(&mut self) {
+        let is_owner = self.is_owner();
+        let was_publishing = is_owner && self.names.pages.ids().next().is_some();
+        for issued in &mut self.invitations.0 {
+            issued.is_private = !was_publishing;
+        }
+        Arc::make_mut(&mut self.names).needs_consent = !is_owner;
+    }
+
+    /// Follows a change of the pages, the roster, the charter or the confinement.
+    pub(super) fn refresh_names(&mut self) {
+        let confined = self.is_confined().then_some(self.account);
+        let names = Arc::make_mut(&mut self.names);
+        let entries = names.pages.merge(&self.authority, &self.roster, confined);
+        let listed = |entry| Listed {
+            entry,
+            key: OnceLock::new(),
+        };
+        names.entries = entries
+            .into_iter()
+            .map(|(account, entry)| (account, listed(entry)))
+            .collect();
+        names.assign(&self.authority, &self.roster);
+        self.follow_tickets();
     }
 }

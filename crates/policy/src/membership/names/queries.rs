@@ -2,6 +2,7 @@
 
 use overlane_core::Did;
 
+use super::is_name;
 use crate::membership::Membership;
 
 impl Membership {
@@ -21,7 +22,8 @@ impl Membership {
     pub fn tags_of(&self, account: Did) -> impl Iterator<Item = &str> {
         let entry = self.names.entry(account);
         let entry = entry.filter(|entry| self.check(entry.account).is_ok());
-        entry.into_iter().flat_map(|entry| entry.tags())
+        let tags = entry.into_iter().flat_map(|entry| entry.tags());
+        tags.filter(|tag| is_name(tag))
     }
 
     /// Whether a present member has this lower-case tag in the directory.
@@ -37,6 +39,23 @@ impl Membership {
 
     /// Whether a member is confined. The owner and the administrators never are.
     pub fn confines(&self, account: Did) -> bool {
-        account == self.account && self.is_confined()
+        let entry = self.names.entry(account);
+        let is_confined = (account == self.account && self.is_confined)
+            || entry.is_some_and(|entry| entry.enrolment.is_confined);
+        is_confined && !self.authority.governs(account)
+    }
+
+    /// Whether an account has invited this node, or has joined with a ticket of this node that named or tagged it.
+    /// An owner by recovery stands in for an inviter that was removed.
+    pub fn is_introduced(&self, account: Did) -> bool {
+        let stands_for = |node: Did, inviter: Did| {
+            let is_recovered = node == self.owner() && node != self.overlay().owner;
+            node == inviter || (is_recovered && self.check(inviter).is_err())
+        };
+        let entry = self.names.entry(account);
+        let its_inviter = entry.and_then(|entry| entry.enrolment.inviter);
+        let own_inviter = self.names.inviter.as_ref().map(|inviter| inviter.account);
+        its_inviter.is_some_and(|inviter| stands_for(self.account, inviter))
+            || own_inviter.is_some_and(|inviter| stands_for(account, inviter))
     }
 }
