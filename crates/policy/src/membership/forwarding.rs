@@ -16,7 +16,7 @@ impl Membership {
     /// [`Denied::InvitationRevoked`]: a newcomer has the ticket of a dismissed administrator.
     #[doc(hidden)]
     pub fn issuer_to_ask(&self, peer: Did, offer: &Credential) -> Result<Option<Did>, Denied> {
-        // The members of a shared ticket keep their claim.
+        // A member keeps its claim until its issuer has answered it.
         if offer.claim.is_none() || (offer.pass.is_some() && self.check(peer).is_ok()) {
             return Ok(None);
         }
@@ -78,6 +78,7 @@ impl Membership {
             *self = Self {
                 claim: self.claim,
                 is_confined: self.is_confined,
+                names: self.names.clone(),
                 ..Self::new(OverlayId { network, owner }, self.account)
             };
             return Ok(());

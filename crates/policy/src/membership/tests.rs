@@ -1,4 +1,3 @@
-mod entitlement;
 mod forwarding;
 mod gossip;
 mod governance;
