@@ -84,7 +84,10 @@ impl Groups {
                 .min(now.wall_ms),
             ttl_ms: 0,
         };
-        let redated = Post::sign(signed.subject().clone(), &self.signer, life).ok()?;
+        let mut subject = signed.subject().clone();
+        // The same clock gave an entry its version, with which it would replace the later writes of others.
+        subject.set_version(life.issued_ms);
+        let redated = Post::sign(subject, &self.signer, life).ok()?;
         Some(redated.to_bytes())
     }
 }

@@ -7,6 +7,7 @@ use overlane_core::catalogue::Entry;
 pub const ENTRIES: &[&[Entry]] = &[
     crate::GroupsError::ENTRIES,
     crate::OpenError::ENTRIES,
+    crate::TableError::ENTRIES,
     Problem::ENTRIES,
 ];
 

@@ -226,6 +226,10 @@ pub struct GroupView {
     pub network: NetworkId,
     /// The group's local name.
     pub name: String,
+    /// What it stores, and who writes to it. It is a plain log until the first roster is received.
+    pub kind: super::GroupKind,
+    /// The accounts that may write to a table besides its owner.
+    pub writers: Vec<Did>,
     /// The owner.
     pub owner: Did,
     /// Whether this node is the owner.

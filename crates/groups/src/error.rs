@@ -28,6 +28,9 @@ pub enum GroupsError {
     #[code(of = inner, group_fault(inner))]
     #[error(transparent)]
     Group(#[from] GroupError),
+    /// A table's key or value is invalid or unreadable.
+    #[error(transparent)]
+    Table(#[from] super::TableError),
     /// The log refused the operation.
     #[error(transparent)]
     Log(#[from] Refusal),

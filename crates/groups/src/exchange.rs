@@ -227,6 +227,7 @@ impl Groups {
                 && keys.is_none_or(|(own, theirs)| *own.to_secret() == *theirs.to_secret())
         };
         next.revision() > current.revision()
+            && next.terms().kind == current.terms().kind
             && (next.epoch() > current.epoch() || continues_epoch())
             && !history.forbids(next, Role::Member)
             && !history.forbids(next, Role::Host)

@@ -161,15 +161,19 @@ impl Groups {
     pub(super) fn fail_over(&mut self, log: LogId, host: Did, now: Now) {
         tracing::info!(group = %GroupId(log.0), %host, "switched to another host of the group");
         self.counters.went_over += 1;
+        self.set_home(log, host);
+        // A primary that succeeds itself has renumbered its log, so it may lack posts that it acknowledged.
+        let trusts_acks = !self.follows(&log, &host);
+        self.number_here(log, trusts_acks);
+        self.update_syncs(log, now);
+    }
+
+    pub(super) fn set_home(&mut self, log: LogId, host: Did) {
         if let Some(group) = self.groups.get_mut(&log) {
             group.home = Some(host);
             let row = key(HOME_ROWS, &log, &[]);
             self.logs.put_row(row, Some(host.0.to_vec()));
         }
-        // A primary that succeeds itself has renumbered its log, so it may lack posts that it acknowledged.
-        let trusts_acks = !self.follows(&log, &host);
-        self.number_here(log, trusts_acks);
-        self.update_syncs(log, now);
     }
 
     /// Switches a log to local numbering, including the posts that wait for a host's number.
@@ -268,6 +272,7 @@ impl Groups {
             let Ok(envelope) = self.check(envelope.map_err(LogsError::Store)) else {
                 return;
             };
+            self.revert_entry(log, with, &entry);
             let removed = self.logs.remove(&log, &refused.id);
             if self.check(removed).is_err() {
                 return;
@@ -318,10 +323,11 @@ impl Groups {
     pub(super) fn link_lost(&mut self, host: Did, now: Now) {
         let soon_ms = now.steady_ms.saturating_add(super::PAUSE_MS);
         for group in self.groups.values_mut() {
-            if let Some(sync) = group.syncs.get_mut(&host)
-                && sync.stage == Stage::Idle
-            {
-                sync.due_ms = sync.due_ms.min(soon_ms);
+            if let Some(sync) = group.syncs.get_mut(&host) {
+                sync.is_current = false;
+                if sync.stage == Stage::Idle {
+                    sync.due_ms = sync.due_ms.min(soon_ms);
+                }
             }
         }
     }

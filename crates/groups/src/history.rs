@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use overlane_core::Did;
 use overlane_core::group::{
-    GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, Roster, RosterSubject, WRAPPED_KEY_MAX_BYTES,
+    GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, Roster, RosterSubject, TABLE_WRITERS_MAX,
 };
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
@@ -27,11 +27,15 @@ pub const HISTORY_ROSTERS_MAX: usize = 128;
 
 const VERSION: u64 = 1;
 
+/// The size of a group key as an owner wraps it: an ephemeral public key, the group key and a tag.
+const WRAPPED_KEY_BYTES: usize = 32 + 32 + 16;
+
 const _: () = assert!(GROUP_MEMBERS_MAX + GROUP_HOSTS_MAX < HISTORY_ACCOUNTS_MAX);
 const _: () = assert!(
     HISTORY_ACCOUNTS_MAX * 49
         + HISTORY_ROSTERS_MAX * 19
-        + GROUP_MEMBERS_MAX * (24 + WRAPPED_KEY_MAX_BYTES)
+        + GROUP_MEMBERS_MAX * (24 + WRAPPED_KEY_BYTES)
+        + TABLE_WRITERS_MAX * 21
         + 3 * 1_024
         < DATA_MAX_BYTES,
     "a signed roster and a signed history fit one message"

@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
-use overlane_core::group::GroupId;
+use overlane_core::group::{GroupError, GroupId, GroupKind};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
 use overlane_logs::LogId;
 
 use super::history::Role;
 use super::owner::Occasion;
+use super::state::Group;
 use super::{AskId, Effect, GroupTicket, Groups, GroupsError, Reply};
 use crate::Now;
 
@@ -27,6 +28,8 @@ pub struct Admissions {
     pub earlier_posts: bool,
     /// Whether the accounts that were removed from the group, or have left it, stay out.
     pub skips_former: bool,
+    /// Those of `members` that may also write to a table.
+    pub writers: Vec<Did>,
 }
 
 impl Groups {
@@ -59,6 +62,15 @@ impl Groups {
                 .retain(|account, _| !former.contains_key(account));
             asked.hosts.retain(|account| !former.contains_key(account));
         }
+        let terms = self.groups.get(&log).map(Group::terms).unwrap_or_default();
+        if terms.kind != GroupKind::Table && !asked.writers.is_empty() {
+            return Err(GroupError::NotATable.into());
+        }
+        // A table's current values may have the key of any epoch.
+        asked.earlier_posts |= terms.kind == GroupKind::Table;
+        asked.writers.retain(|account| {
+            asked.members.contains_key(account) && !terms.writers.contains(account)
+        });
         let mut accounts = asked.members.keys().chain(&asked.hosts);
         accounts.try_for_each(|account| self.check_allowed(*account))?;
         let mut joiners = OrderedMap::new();
@@ -73,7 +85,7 @@ impl Groups {
         new_hosts.retain(|host| !history.has(host, Role::Host));
         let grants_history = asked.earlier_posts && !asked.members.is_empty();
         let shares = grants_history && self.has_earlier_keys(&log);
-        if joiners.is_empty() && new_hosts.is_empty() && !shares {
+        if joiners.is_empty() && new_hosts.is_empty() && asked.writers.is_empty() && !shares {
             return Ok(false);
         }
         let hides_posts = !joiners.is_empty() && !grants_history && self.may_have_posts(&log)?;
@@ -93,7 +105,7 @@ impl Groups {
         let occasion = if hides_posts {
             Occasion::Newcomers
         } else {
-            Occasion::Change
+            Occasion::Grant(terms.kind, &asked.writers)
         };
         let published = self.publish(log, history, occasion, now);
         if let (Err(_), Some(known)) = (&published, self.groups.get_mut(&log)) {
@@ -102,6 +114,8 @@ impl Groups {
                 .retain(|account, _| !joiners.contains_key(account));
         }
         published?;
+        // That roster may have begun the second epoch.
+        let shares = grants_history && self.has_earlier_keys(&log);
         // An account that was removed does not keep its claim to the earlier posts.
         let former_readers = readers.len();
         readers.retain(|reader| !joiners.contains_key(reader));

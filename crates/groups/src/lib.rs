@@ -99,6 +99,7 @@
 //! | `group.keyring`, `group.members` | Epoch keys; at the owner, the members' sealing keys | `keys`, `owner` | Loaded |
 //! | `group.order` | The order in which readers get posts | `order` | Loaded |
 //! | `group.part`, `group.retention` | The posts that this node fetches and keeps | `partial`, `retention` | Loaded |
+//! | `group.table` | A table's index by key, and its order of changes | `tables` | Rebuilt at the first read |
 //! | `group.home` | A member's primary host | `failover` | Loaded |
 //! | `group.pending` | At a host, what no other host has confirmed | `unshared` | Loaded |
 //! | `left`, `leaving` | Logs to delete, and owners to notify | `leaving` | Loaded |
@@ -155,6 +156,8 @@ mod standing;
 mod state;
 mod status;
 mod sync;
+mod tables;
+mod terms;
 mod ticket;
 mod unsent;
 mod unshared;
@@ -207,6 +210,7 @@ pub use order::{
     Backlog, BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap,
     GroupCursor,
 };
+pub use overlane_core::group::GroupKind;
 pub use overlane_logs::group::GROUPS_MAX;
 pub use partial::FetchFrom;
 pub use quiet::{LINK_REMINDERS_MAX, QUIET_SYNC_MS, REMINDERS_MAX};
@@ -219,6 +223,13 @@ pub use room_rosters::RoomRoster;
 pub use signatures::{Task, Workers};
 pub use standing::Overlay;
 pub use status::GroupStatus;
+#[doc(hidden)]
+pub use tables::EntryBody;
+pub use tables::{
+    BadTableCursor, Lookup, TABLE_KEY_MAX_BYTES, TABLE_VALUE_MAX_BYTES, TableChanges, TableCursor,
+    TableEntry, TableError, TablePage, TableWrite,
+};
+pub use terms::GroupOptions;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;
 #[doc(hidden)]
@@ -519,6 +530,7 @@ impl Groups {
         self.report_withheld_syncs(now);
         self.answer_rejoins(now);
         self.correct_posted();
+        self.report_tables();
         self.report_rosters();
         self.out.extend(std::mem::take(&mut self.held));
         self.pump();

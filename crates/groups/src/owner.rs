@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use overlane_core::Did;
 use overlane_core::group::{
-    GroupError, GroupId, GroupKey, HistorySubject, Membership, ROSTER_TTL_MAX_MS, Roster,
-    RosterSubject, SignedHistory,
+    GroupError, GroupId, GroupKey, GroupKind, HistorySubject, Membership, ROSTER_TTL_MAX_MS,
+    Roster, RosterSubject, SignedHistory,
 };
 use overlane_core::identity::{AccountKey, Life, Verified, VerifyContext};
 use overlane_core::seal::SealingKey;
@@ -30,6 +30,8 @@ pub(super) enum Occasion<'a> {
     Change,
     /// It admits members that must not read the earlier posts.
     Newcomers,
+    /// It creates a group of this kind, or makes these accounts writers.
+    Grant(GroupKind, &'a [Did]),
     /// It merges this roster of another branch.
     Merge(&'a Verified<Roster>),
 }
@@ -38,7 +40,7 @@ impl<'a> Occasion<'a> {
     fn merged(self) -> Option<&'a Verified<Roster>> {
         match self {
             Self::Merge(other) => Some(other),
-            Self::Change | Self::Newcomers => None,
+            Self::Change | Self::Newcomers | Self::Grant(..) => None,
         }
     }
 }
@@ -297,6 +299,13 @@ impl Groups {
         let known = self.groups.get_mut(&log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
         known.members.insert(self.did, own_key);
+        let mut terms = known.next_terms(&history, occasion.merged().map(|other| &**other));
+        let mut granted: &[Did] = &[];
+        if let Occasion::Grant(kind, accounts) = occasion {
+            terms.kind = kind;
+            granted = accounts;
+        }
+        super::terms::grant(&mut terms, granted, self.did)?;
         let (sealing, current) = (known.members.clone(), known.roster.clone());
         let mut members = Vec::new();
         for member in history.accounts(Role::Member) {
@@ -312,7 +321,8 @@ impl Groups {
         }
         let revision = history.revision.saturating_add(1);
         let hosts = history.accounts(Role::Host).collect();
-        let subject = RosterSubject::new(nonce, revision, key.epoch(), members, hosts)?;
+        let subject =
+            RosterSubject::new(nonce, revision, key.epoch(), members, hosts)?.with_terms(terms)?;
         let life = Life {
             issued_ms: now.wall_ms,
             ttl_ms: ROSTER_TTL_MAX_MS,
@@ -348,7 +358,7 @@ impl Groups {
         let rosters = rosters.filter(|roster| roster.subject().epoch() == history.epoch);
         // In a merge, that is an account which only the branch with the earlier epoch has admitted.
         let is_new = |account: Did| !rosters.clone().any(|roster| roster.subject().has(&account));
-        if !matches!(occasion, Occasion::Change)
+        if !matches!(occasion, Occasion::Change | Occasion::Grant(..))
             && self.keeps_starts()
             && history.accounts(Role::Member).any(is_new)
         {

@@ -89,6 +89,11 @@ impl Groups {
         if there.max(self.check(here).ok()?.0) <= FAR_BEHIND_POSTS || self.follows(log, host) {
             return None;
         }
+        if self.is_table(log) {
+            return Some(Wanted::After(
+                self.table_bookmark(log, host).unwrap_or_default(),
+            ));
+        }
         let wanted = self.logs.wanted_next(log, from, now.wall_ms);
         self.check(wanted).ok()
     }
@@ -150,6 +155,7 @@ impl Groups {
                 PAUSE_MS
             });
         }
+        let is_return = search.answered_ms.is_none();
         search.answered_ms = wanted.map(|_| now.steady_ms).or(search.answered_ms);
         let first = match (self.part(&log).skips(), self.follows(&log, &host), wanted) {
             (true, _, Some(wanted)) => {
@@ -163,7 +169,7 @@ impl Groups {
             (_, true, _) => First::Nothing,
             // It has begun to number for itself since the greeting.
             (true, false, None) => return Some(0),
-            (false, false, _) => match self.catch_up_from(log, host, located) {
+            (false, false, _) => match self.catch_up_from(log, host, located, is_return) {
                 Ok(Some(from)) => First::CatchUp(from),
                 Ok(None)
                     if wanted.is_none() && self.wanted_catch_up(&log, &host, now).is_some() =>
@@ -183,9 +189,15 @@ impl Groups {
         log: LogId,
         host: Did,
         located: Option<Located>,
+        is_return: bool,
     ) -> Result<Option<u64>, GroupsError> {
         let next_seq = self.logs.next_seq(&log);
         let is_new = self.check(next_seq)? == 1;
+        if !is_new && self.is_table(&log) {
+            // Between two syncs of one link, comparing the recent entries costs less.
+            let located = located.filter(|located| is_return && located.start.seq > 0);
+            return located.map_or(Ok(None), |located| self.table_catch_up_from(&log, &located));
+        }
         let Some(sync) = self
             .sync(&log, &host)
             .filter(|sync| sync.there.0 > FAR_BEHIND_POSTS)
@@ -250,7 +262,9 @@ impl Groups {
             .map(|located| located.end)
             .unwrap_or_default();
         search.covered_below = end.seq;
-        if search.is_partial() {
+        let is_partial = search.is_partial();
+        self.store_table_bookmark(&log, &host, end);
+        if is_partial {
             if let Some(listed_below) = self.note_returns(log, host, end, at_host, report) {
                 self.advance_part(log, host, end, listed_below);
             }

@@ -1,6 +1,6 @@
 //! Reads a group's stored posts, in the order that [`order`](super::order) has given them.
 
-use overlane_core::group::{GroupId, StoredPost};
+use overlane_core::group::{GroupError, GroupId, StoredPost};
 use overlane_logs::{Entry, LogId, LogStore, LogsError};
 
 use super::order::Run;
@@ -86,6 +86,9 @@ impl Groups {
         now: Now,
     ) -> Result<&Group, GroupsError> {
         let log = LogId::group(group);
+        if self.is_table(&log) {
+            return Err(GroupError::IsTable.into());
+        }
         let is_due = |known: &Group| known.order.is_behind() && known.order.end() <= to;
         while self.failure.is_none() && self.groups.get(&log).is_some_and(is_due) {
             self.commit(now);

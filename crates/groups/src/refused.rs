@@ -220,6 +220,8 @@ impl Groups {
                     }
                     self.record_refusal(log, id, &code, now);
                 }
+                // A newer entry has replaced it.
+                Event::LetGo { log, .. } if self.is_table(&log) => _ = self.losing.insert(log),
                 Event::LetGo { log, entry, .. }
                     if self.is_unconfirmed(&log, entry.seq) && !self.came_back(&log, &entry) =>
                 {

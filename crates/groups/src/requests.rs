@@ -1,17 +1,17 @@
 //! Handles the user's requests.
 
-use overlane_core::Did;
-use overlane_core::group::{GroupError, GroupId};
+use overlane_core::group::{GroupError, GroupId, GroupKey, GroupKind};
 use overlane_logs::{EnvelopeId, LogId, LogsError, Numbering, Refusal};
 
 use super::history::{History, Role};
 use super::owner::Occasion;
 use super::regained::{NonceTail, end_nonces_with};
 use super::rows::GroupRow;
+use super::signatures::Draft;
 use super::state::{Group, HostRequest};
 use super::{
-    ASKS_WAITING_MAX, Admissions, Ask, AskId, GROUPS_MAX, GroupTicket, GroupView, Groups,
-    GroupsError, POSTS_PER_ASK, POSTS_WAITING_MAX, Posted, Reply, is_name, is_same_name,
+    ASKS_WAITING_MAX, Admissions, Ask, AskId, GROUPS_MAX, GroupOptions, GroupTicket, GroupView,
+    Groups, GroupsError, POSTS_PER_ASK, POSTS_WAITING_MAX, Posted, Reply, is_name, is_same_name,
 };
 use crate::Now;
 
@@ -27,7 +27,13 @@ impl Groups {
         now: Now,
     ) -> Result<Option<Reply>, GroupsError> {
         Ok(Some(match ask {
-            Ask::Create { name, hosts } => Reply::Group(Box::new(self.create(name, hosts, now)?)),
+            Ask::Create { name, hosts } => {
+                let options = GroupOptions {
+                    hosts,
+                    ..GroupOptions::default()
+                };
+                Reply::Group(Box::new(self.create(name, options, now)?))
+            }
             Ask::Invite {
                 group,
                 account,
@@ -40,6 +46,7 @@ impl Groups {
                     hosts: hosts.then_some(account).into_iter().collect(),
                     earlier_posts,
                     skips_former: false,
+                    writers: Vec::new(),
                 };
                 if !self.admit(group, &admissions, now)? {
                     return Err(GroupsError::InAlready { account });
@@ -94,12 +101,17 @@ impl Groups {
         }))
     }
 
-    fn create(
+    pub(super) fn create(
         &mut self,
         name: String,
-        mut hosts: Vec<Did>,
+        options: GroupOptions,
         now: Now,
     ) -> Result<GroupView, GroupsError> {
+        let GroupOptions {
+            kind,
+            mut hosts,
+            writers,
+        } = options;
         let name = self.check_name(&name)?;
         hosts.iter().try_for_each(|it| self.check_allowed(*it))?;
         let drawn = self.draw();
@@ -122,7 +134,9 @@ impl Groups {
         let mut created = Group::new(row);
         created.order.has_start = true;
         self.groups.insert(log, created);
-        if let Err(refused) = self.sign_roster(log, nonce, history, Occasion::Change, now) {
+        if let Err(refused) =
+            self.sign_roster(log, nonce, history, Occasion::Grant(kind, &writers), now)
+        {
             self.groups.remove(&log);
             return Err(refused);
         }
@@ -220,24 +234,12 @@ impl Groups {
                 return Err(GroupsError::PostsWaiting);
             }
         }
-        let known = self.groups.get(&log);
-        let known = known.ok_or(GroupsError::NotKnown { group })?;
-        let roster = known
-            .roster
-            .as_ref()
-            .ok_or_else(|| self.missing_roster(group, known))?;
-        let (author, epoch) = (self.did, roster.subject().epoch());
-        if !known.has(&author) {
-            return Err(GroupError::NotAMember { group, author }.into());
-        }
-        if known.is_key_exposed() {
-            return Err(GroupsError::Diverged);
-        }
-        if known.lacks_key(&author) {
-            return Err(GroupsError::MemberKeyUnknown { account: author });
-        }
-        let key = known.key().cloned().ok_or(GroupError::NoKey { epoch })?;
-        let hosts = known.is_host(&author);
+        let key = self.writing_key(group, false)?;
+        let author = self.did;
+        let hosts = self
+            .groups
+            .get(&log)
+            .is_some_and(|known| known.is_host(&author));
         self.check_room(bodies)?;
         let has_used_quota = self.logs.has_used_quota(&log, &author);
         if self.check(has_used_quota)? {
@@ -254,7 +256,16 @@ impl Groups {
         // All are built before any is stored, so that one oversized post leaves none behind.
         let (marks, mut nonces) = self.next_marks(&log, posts, now)?;
         end_nonces_with(&mut nonces, tails);
-        let envelopes = self.write_posts(group, key, bodies, nonces, now)?;
+        let drafts = bodies
+            .iter()
+            .cloned()
+            .zip(nonces)
+            .map(|(body, nonce)| Draft {
+                body,
+                nonce,
+                key_version: None,
+            });
+        let envelopes = self.write_posts(group, key, drafts.collect(), now)?;
         let mut posted = Vec::with_capacity(posts);
         if self.unsent(&log)? == 0
             && let Some(known) = self.groups.get_mut(&log)
@@ -280,6 +291,46 @@ impl Groups {
             self.sync_soon(&log, now);
         }
         Ok(posted)
+    }
+
+    /// The key for this node's next posts, or with `is_entry` for its next entries of a table, if it may write them.
+    pub(super) fn writing_key(
+        &self,
+        group: GroupId,
+        is_entry: bool,
+    ) -> Result<GroupKey, GroupsError> {
+        let known = self.groups.get(&LogId::group(group));
+        let known = known.ok_or(GroupsError::NotKnown { group })?;
+        let roster = known
+            .roster
+            .as_ref()
+            .ok_or_else(|| self.missing_roster(group, known))?;
+        let author = self.did;
+        if !known.has(&author) {
+            return Err(GroupError::NotAMember { group, author }.into());
+        }
+        match known.kind() {
+            GroupKind::Table if !is_entry => return Err(GroupError::IsTable.into()),
+            GroupKind::Log | GroupKind::OwnerLog if is_entry => {
+                return Err(GroupError::NotATable.into());
+            }
+            _ if roster.lets_write(&author) => {}
+            GroupKind::Table => return Err(GroupError::NotAWriter { author }.into()),
+            GroupKind::Log | GroupKind::OwnerLog => {
+                return Err(GroupError::OnlyOwnerPosts {
+                    owner: known.row.owner,
+                }
+                .into());
+            }
+        }
+        if known.is_key_exposed() {
+            return Err(GroupsError::Diverged);
+        }
+        if known.lacks_key(&author) {
+            return Err(GroupsError::MemberKeyUnknown { account: author });
+        }
+        let epoch = roster.subject().epoch();
+        Ok(known.key().cloned().ok_or(GroupError::NoKey { epoch })?)
     }
 
     /// Stores a post. A log over its retention limit evicts one batch at a time

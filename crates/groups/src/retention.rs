@@ -1,7 +1,7 @@
 //! This node's retention limits for single groups.
 
 use overlane_core::Did;
-use overlane_core::group::GroupId;
+use overlane_core::group::{GroupError, GroupId};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
 use overlane_logs::{LogId, Rules};
 
@@ -73,7 +73,10 @@ impl Groups {
     ) {
         self.note(now);
         let log = LogId::group(group);
-        let view = self.check_open().and_then(|()| self.view(&log));
+        let mut view = self.check_open().and_then(|()| self.view(&log));
+        if self.is_table(&log) {
+            view = Err(GroupError::IsTable.into());
+        }
         if view.is_ok() {
             self.use_retention(log, retention);
             self.logs

@@ -9,7 +9,7 @@ use overlane_logs::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
 use super::rows::{
     AUDIT_ROWS, AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS,
     HOST_LATEST_ROWS, LEFT_ROWS, MEMBER_ROWS, PART_ROWS, POST_KEY_ROWS, REGAINED_ROWS,
-    RETENTION_ROWS, UNSHARED_ROWS, key,
+    RETENTION_ROWS, TABLE_BOOKMARK_ROWS, UNSHARED_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -65,7 +65,7 @@ impl Groups {
         if self
             .groups
             .get(&log)
-            .is_some_and(|group| group.is_host(&self.did))
+            .is_some_and(|group| group.is_host(&self.did) || group.is_table())
         {
             self.store_part(log, Default::default());
         }
@@ -149,6 +149,12 @@ impl Groups {
             (Numbering::Of(host), _) if hosts_it || !hosts.contains(&host) => {
                 self.number_here(log, true);
             }
+            // Every node numbers a table for itself, so that an offline write replaces the previous value at once.
+            (Numbering::Own, Some(first)) if group.is_table() => {
+                if !hosts_it && group.home != Some(first) {
+                    self.set_home(log, first);
+                }
+            }
             // An empty log would otherwise forget its start.
             (Numbering::Own, Some(first)) if !hosts_it && !group.order.has_start => {
                 let follows = self.logs.follow(log, first);
@@ -198,7 +204,12 @@ impl Groups {
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
         self.logs.put_row(key(AUDIT_START_ROWS, &log, &[]), None);
         self.logs.put_row(key(UNSHARED_ROWS, &log, &[]), None);
-        for kind in [AUDIT_ROWS, POST_KEY_ROWS, REGAINED_ROWS] {
+        for kind in [
+            AUDIT_ROWS,
+            POST_KEY_ROWS,
+            REGAINED_ROWS,
+            TABLE_BOOKMARK_ROWS,
+        ] {
             let rows = self.logs.store().rows(&key(kind, &log, &[]));
             for (row, _) in self
                 .check(rows.map_err(LogsError::Store))

@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, mpsc};
 
 use overlane_core::Did;
-use overlane_core::group::{GroupId, GroupKey, ValidPost};
+use overlane_core::group::{GroupId, GroupKey, KeyVersion, ValidPost};
 use overlane_core::ordered::OrderedMap;
 
 use super::wire::FrameBytes;
@@ -27,21 +27,35 @@ pub trait Workers: Debug + Send + Sync {
     fn run(&self, tasks: Vec<Task>);
 }
 
+/// A post or a table's entry before it is encrypted.
+pub(super) struct Draft {
+    pub(super) body: Vec<u8>,
+    pub(super) nonce: [u8; 24],
+    pub(super) key_version: Option<KeyVersion>,
+}
+
 impl Groups {
-    /// Encrypts and signs one post for each body and nonce. These posts need no verification here.
+    /// Encrypts and signs one post for each draft. These posts need no verification here.
     pub(super) fn write_posts(
         &mut self,
         group: GroupId,
         key: GroupKey,
-        bodies: &[Vec<u8>],
-        nonces: Vec<[u8; 24]>,
+        drafts: Vec<Draft>,
         now: Now,
     ) -> Result<Vec<Vec<u8>>, GroupsError> {
         let signer = Arc::clone(&self.signer);
-        let drafts = bodies.iter().cloned().zip(nonces).collect();
+
         let written = map(self.workers.as_deref(), drafts, move |drafts| {
-            let write = |(body, nonce): &(Vec<u8>, [u8; 24])| {
-                ValidPost::write(group, &key, &signer, body, *nonce, now.wall_ms)
+            let write = |draft: &Draft| {
+                ValidPost::write_entry(
+                    group,
+                    &key,
+                    &signer,
+                    &draft.body,
+                    draft.nonce,
+                    draft.key_version,
+                    now.wall_ms,
+                )
             };
             drafts.iter().map(write).collect()
         });

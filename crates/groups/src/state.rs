@@ -24,6 +24,7 @@ use super::retention::GroupRetention;
 use super::returns::Returns;
 use super::rows::GroupRow;
 use super::status::Unconfirmed;
+use super::tables::TableState;
 use super::unshared::Pending;
 use crate::Now;
 
@@ -65,6 +66,7 @@ pub(super) struct Group {
     pub(super) audit_start_ms: u64,
     pub(super) order: Order,
     pub(super) part: Part,
+    pub(super) table: TableState,
     pub(super) retention: GroupRetention,
     /// Whether a member's host spares each member's last post from expiry.
     pub(super) host_keeps_latest: bool,
@@ -96,6 +98,8 @@ pub(super) struct HostSync {
     pub(super) ended_ms: u64,
     /// When the last sync completed, on the wall clock.
     pub(super) settled_ms: Option<u64>,
+    /// Whether a sync has settled since this host was last out of reach.
+    pub(super) is_current: bool,
     /// When to ask this host to confirm the posts that were stored since the last attempt began, on the monotonic clock.
     pub(super) confirm_ms: Option<u64>,
     /// The end of this node's log when the last reconciliation began.
@@ -190,6 +194,7 @@ impl Group {
             audit_start_ms: 0,
             order: Order::default(),
             part: Part::default(),
+            table: TableState::default(),
             retention: GroupRetention::default(),
             host_keeps_latest: false,
             unconfirmed: None,

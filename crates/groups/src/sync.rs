@@ -133,7 +133,9 @@ impl Groups {
     }
 
     fn greet(&mut self, log: LogId, host: Did, now: Now) {
-        self.ask_progress(log, host, now);
+        if !self.is_table(&log) {
+            self.ask_progress(log, host, now);
+        }
         self.ask_start(log, host, now);
         let said = self.send_greeting(log, host);
         let follows = self.follows(&log, &host);
@@ -157,7 +159,8 @@ impl Groups {
         let sync = self.sync(&log, &host);
         let is_requested = sync.as_ref().is_some_and(|sync| !sync.requests.is_empty());
         let plans = sync.is_some_and(|it| it.plans());
-        let gives_back = !plans && self.begins_giving_back(log, host);
+        // A table evicts nothing, so whatever its host lacks is either lost or replaced.
+        let gives_back = self.is_table(&log) || !plans && self.begins_giving_back(log, host);
         let started = match plans {
             true => self.logs.start_plan(log, host, now.wall_ms),
             false => self.logs.start_sync(log, host, now.wall_ms),
@@ -328,8 +331,9 @@ impl Groups {
         let news_pause_ms = self.news_pause_ms(&log, &with);
         let jitter_ms = self.jitter_ms();
         // The post's author joined with a roster that this node has not seen yet, or it was busy.
-        let refused =
-            |it: &overlane_recon::Refused| it.why == "group/not_a_member" || is_passing(&it.why);
+        let refused = |it: &overlane_recon::Refused| {
+            it.why == "group/not_a_member" || it.why == "table/not_a_writer" || is_passing(&it.why)
+        };
         let behind = report.refused_here.iter().any(refused);
         // The host has renumbered its log since this node began to follow it.
         let anew = |it: &overlane_recon::Refused| is_numbered_anew(&it.why);
@@ -416,6 +420,7 @@ impl Groups {
                 .or(sync.settled_ms);
         }
         sync.lacks_room = lacks_room;
+        sync.is_current = !behind && (end == End::Settled || sync.is_current && is_busy);
         if lacks_room {
             sync.progress.interrupt();
         }
@@ -577,6 +582,7 @@ impl Groups {
         let pause_ms = RETRY.next_ms(&mut sync.failures);
         sync.go_idle(now, pause_ms.saturating_add(jitter_ms));
         sync.failing_since_ms.get_or_insert(now.steady_ms);
+        sync.is_current = false;
         sync.error = Some(code.to_owned());
         sync.give_back.due_ms = 0;
         sync.rely_on_syncs();

@@ -156,6 +156,8 @@ impl Groups {
             group: id,
             network: self.network,
             name: group.row.name.clone(),
+            kind: group.kind(),
+            writers: group.terms().writers,
             owner: group.row.owner,
             owned: group.row.owner == self.did,
             revision: group.revision(),

@@ -132,6 +132,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             expires_ms: judged.expires_ms,
             bytes: u32::try_from(envelope.len()).unwrap_or(u32::MAX),
         };
+        if let Some(key) = self.rules.key_version(envelope) {
+            self.replace(&log, &entry, key)?;
+        }
         self.put_in(&log, &entry, envelope.to_vec())?;
         self.counters.kept += 1;
         self.stage.events.push(Event::Kept { log, entry });

@@ -196,7 +196,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         place: NumberSource,
         now_ms: u64,
     ) -> Result<(), S> {
-        if !self.remembers(log) {
+        if !self.remembers(log) || self.rules.table_limits(log).is_some() {
             return Ok(());
         }
         if self.is_evicted(log, &judged.id)? {

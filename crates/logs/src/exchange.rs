@@ -277,7 +277,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
             }
             Err(refusal) => {
-                if evicted {
+                if evicted || refusal == Refusal::Superseded {
                     // From here on the fingerprints match the peer's.
                     let _ = set.insert(item);
                 }
@@ -601,6 +601,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             report.received += exchange.earlier.0;
             report.sent += exchange.earlier.1;
             report.refused_by_peer.retain(|it| it.why != NOT_SENT);
+            // The side that refused such an entry has a newer one, so nothing is missing there.
+            for refusals in [&mut report.refused_by_peer, &mut report.refused_here] {
+                refusals.retain(|refused| refused.why != Refusal::SUPERSEDED);
+            }
             if let Some(overflow) = exchange.progress.overflow.take() {
                 self.note_overflow((log, with), overflow, set, &report);
             }

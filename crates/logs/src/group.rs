@@ -6,7 +6,11 @@ use super::late::Rank;
 use super::refusal::Refusal;
 use super::retention::{Full, Quota, Retention};
 use super::rules::{Access, Judged, Rules};
-use overlane_core::group::{GroupError, GroupId, PostFacts, PostVerifier, Roster, ValidPost};
+use super::table::TableLimits;
+use overlane_core::group::{
+    GroupError, GroupId, GroupKind, KeyVersion, PostFacts, PostVerifier, Roster, StoredPost,
+    ValidPost,
+};
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
 use overlane_core::ordered::OrderedMap;
 use overlane_core::{Defect, Did, NetworkId};
@@ -18,6 +22,10 @@ pub const GROUPS_MAX: usize = 1_024;
 /// The maximum age of a post that a member submits. It allows for a month without reaching any host. An older post is
 /// refused with `log/too_old`.
 pub const POST_AGE_MAX_MS: u64 = 31 * 24 * 3_600 * 1_000;
+
+/// How far an entry's version may be ahead of the clock: a century. A bound that moves leaves room for a higher version,
+/// whatever a writer has signed.
+const VERSION_AHEAD_MAX_MS: u64 = 100 * 365 * 24 * 3_600 * 1_000;
 
 /// Valid posts are remembered in two generations of this size, so that none is verified twice: when it was verified
 /// ahead, when it arrives again, or when the host acknowledges this node's own.
@@ -130,6 +138,29 @@ impl GroupRules {
         *older = std::mem::take(newer);
     }
 
+    /// Checks that the group's kind admits a post, and that its author may write. `from` has sent it.
+    fn check_writer(roster: &Roster, post: &PostFacts, from: &Did) -> Result<(), GroupError> {
+        let subject = roster.subject();
+        let author = post.author;
+        match (subject.terms().kind, post.key_version) {
+            (GroupKind::Table, None) => Err(GroupError::IsTable),
+            (GroupKind::Log | GroupKind::OwnerLog, Some(_)) => Err(GroupError::NotATable),
+            _ if roster.lets_write(&author) => Ok(()),
+            (GroupKind::Log | GroupKind::OwnerLog, None) => Err(GroupError::OnlyOwnerPosts {
+                owner: roster.signer(),
+            }),
+            (GroupKind::Table, Some(_)) => {
+                // A former writer's entries stay, and other nodes forward them. Its removal has ended their epoch.
+                let is_earlier = subject.terms().former_writers.contains(&author)
+                    && post.epoch < subject.epoch()
+                    && (author != *from || subject.hosts().contains(from));
+                is_earlier
+                    .then_some(())
+                    .ok_or(GroupError::NotAWriter { author })
+            }
+        }
+    }
+
     fn remembered(&self, envelope: &[u8]) -> Option<&PostFacts> {
         let hash = address(envelope).0;
         self.valid
@@ -231,6 +262,13 @@ impl Rules for GroupRules {
     }
 
     fn retention(&self, log: &LogId) -> Retention {
+        if self.table_limits(log).is_some() {
+            return Retention {
+                entries: u64::MAX,
+                bytes: u64::MAX,
+                ..Retention::GROUP
+            };
+        }
         let own = self.settings.get(log).copied().unwrap_or_default();
         let headroom = self.quota(log).map_or(1, |_| QUOTA_HEADROOM);
         let Retention { entries, bytes, .. } = self.retention;
@@ -246,6 +284,7 @@ impl Rules for GroupRules {
         let settings = self.settings.get(log).copied().unwrap_or_default();
         let roster = self.rosters.get(log)?.subject();
         let applies = self.retention.full == Full::Refuse
+            && roster.terms().kind != GroupKind::Table
             && settings.entries.is_none()
             && settings.bytes.is_none()
             && roster.hosts().contains(&self.own?);
@@ -254,6 +293,19 @@ impl Rules for GroupRules {
             bytes: self.retention.bytes,
             shares: roster.members().len() as u64,
         })
+    }
+
+    fn table_limits(&self, log: &LogId) -> Option<TableLimits> {
+        let kind = self.rosters.get(log)?.subject().terms().kind;
+        let own = self.settings.get(log).copied().unwrap_or_default();
+        (kind == GroupKind::Table).then(|| TableLimits {
+            keys: own.entries.unwrap_or(Retention::GROUP.entries),
+            bytes: own.bytes.unwrap_or(Retention::GROUP.bytes),
+        })
+    }
+
+    fn key_version(&self, envelope: &[u8]) -> Option<KeyVersion> {
+        StoredPost::read(envelope).ok()?.key_version()
     }
 
     fn wanted_from(&self, log: &LogId) -> u64 {
@@ -322,11 +374,21 @@ impl Rules for GroupRules {
         if !(handed_on || roster.subject().has(&author)) {
             return Err(Refusal::rules(&GroupError::NotAMember { group, author }));
         }
+        Self::check_writer(roster, &post, from).map_err(|error| Refusal::rules(&error))?;
         let written_ms = post.written_ms;
         // A forwarded post came from a host, and may be of any age.
         let is_forwarded = self.own.is_some() && author != *from;
-        let is_current = written_ms <= now_ms.saturating_add(CLOCK_SKEW_MS)
-            && (is_forwarded || now_ms <= written_ms.saturating_add(POST_AGE_MAX_MS));
+        let is_ahead = written_ms > now_ms.saturating_add(CLOCK_SKEW_MS);
+        let is_current = match post.key_version {
+            Some(key) if key.version > now_ms.saturating_add(VERSION_AHEAD_MAX_MS) => {
+                return Err(Refusal::TooOld { log });
+            }
+            // An entry waits without limit, because its version keeps it from replacing a later one.
+            Some(_) => is_forwarded || !is_ahead,
+            None => {
+                !is_ahead && (is_forwarded || now_ms <= written_ms.saturating_add(POST_AGE_MAX_MS))
+            }
+        };
         // What a host has numbered is part of the log, whatever its clock showed then.
         if !is_current && self.access(&log, from) != Access::Holder {
             return Err(Refusal::TooOld { log });

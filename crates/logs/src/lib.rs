@@ -57,6 +57,7 @@ mod separate;
 mod serve;
 mod stage;
 mod store;
+mod table;
 mod tail;
 #[cfg(feature = "testkit")]
 pub mod testkit;
@@ -85,3 +86,4 @@ pub use rules::{Access, Allowance, Judged, Rules};
 #[doc(hidden)]
 pub use separate::SEPARATE_SLOT;
 pub use store::{Change, Entry, LogStore, Row};
+pub use table::{Newest, TableLimits};

@@ -36,6 +36,8 @@ pub struct Logs<S: LogStore, R> {
     /// Bytes that each connection slot has added to logs with fair eviction.
     pub(super) slots: OrderedMap<u32, u64>,
     pub(super) stage: Stage,
+    /// The indexes of the tables that have been used.
+    pub(super) key_indexes: OrderedMap<LogId, super::table::KeyIndex>,
     pub(super) peers: OrderedMap<Did, PeerState>,
     /// The peer that was served last, for round-robin sending.
     pub(super) turn: Option<Did>,
@@ -97,6 +99,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             rules,
             metas: OrderedMap::new(),
             stage: Stage::default(),
+            key_indexes: OrderedMap::new(),
             peers: OrderedMap::new(),
             turn: None,
             exchanges: OrderedMap::new(),
@@ -211,6 +214,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     pub fn forget(&mut self, log: &LogId) -> Closing<(), S> {
         self.metas.remove(log);
         self.stage.metas.remove(log);
+        self.key_indexes.remove(log);
         self.exchanges.retain(|(of, _), _| of != log);
         self.differences.retain(|(of, _), _| of != log);
         self.outboxes.remove(log);
@@ -344,6 +348,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         match self.entry_of(log, id) {
             Ok(Some(entry)) => {
                 self.unindex(log, &entry)
+                    .and_then(|()| self.forget_key(log, &entry))
                     .map_err(|error| self.close(error))?;
                 self.take_out(log, &entry)?;
                 Ok(true)

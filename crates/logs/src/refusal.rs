@@ -80,6 +80,22 @@ pub enum Refusal {
         /// The author.
         author: Did,
     },
+    /// The table has a newer entry for the same key.
+    #[code("table/superseded", RefusedByBound)]
+    #[remedy(NOTHING)]
+    #[error("the table has a newer entry for this key")]
+    Superseded,
+    /// The table has reached its limit of 1,048,576 keys or 4 GiB. Deleted keys count, and writes that add nothing still
+    /// succeed.
+    #[code("table/full", RefusedByBound)]
+    #[remedy = "shorten or delete values to free bytes; for more keys, use a second table"]
+    #[error("the table is full (limit {keys} keys, including deleted ones, and {bytes} bytes)")]
+    TableFull {
+        /// The most keys.
+        keys: u64,
+        /// The most bytes.
+        bytes: u64,
+    },
     /// The data stored for one connection has reached its quota, or the holder is short of disk space.
     ///
     /// The storage quota of the connection slot, or of all slots together, is used up.

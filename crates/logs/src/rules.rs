@@ -5,7 +5,9 @@ use super::id::{EnvelopeId, LogId, address};
 use super::late::Rank;
 use super::refusal::Refusal;
 use super::retention::{Quota, Retention};
+use super::table::TableLimits;
 use overlane_core::Did;
+use overlane_core::group::KeyVersion;
 
 /// A peer's permissions on a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +59,16 @@ pub trait Rules {
 
     /// The quota for the envelopes that members and this node add. It must lie below the retention limits.
     fn quota(&self, _log: &LogId) -> Option<Quota> {
+        None
+    }
+
+    /// `Some` for a table: a log that keeps only the newest envelope of each key, and evicts nothing.
+    fn table_limits(&self, _log: &LogId) -> Option<TableLimits> {
+        None
+    }
+
+    /// The key and version of an envelope that [`judge`](Self::judge) accepted for a table.
+    fn key_version(&self, _envelope: &[u8]) -> Option<KeyVersion> {
         None
     }
 

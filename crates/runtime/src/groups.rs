@@ -10,6 +10,7 @@
 //! | Post | [`Group::post_one`] | [`post_with`](Group::post_with) for batches and idempotency keys |
 //! | Read | [`Group::follow`] | [`subscribe`](Group::subscribe) to handle each post once across restarts, [`read_after`](Group::read_after) to store the position yourself |
 //! | Send values that are never stored | [`Group::live`] | [`presence`](Group::presence) shows who is here |
+//! | Keep the current value of each key | [`Node::create_table`] | [`Table`] has the calls |
 //! | Invite | [`Group::invite_all`] | [`invite`](Group::invite) and [`invite_host`](Group::invite_host) are its short forms |
 //!
 //! `docs/reference/security.md` describes what hosts and removed members can see.
@@ -21,6 +22,7 @@ mod joining;
 mod posting;
 mod rooms;
 mod subscriptions;
+mod tables;
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
@@ -46,6 +48,10 @@ pub use overlane_peer::groups::{
     Backlog, BadGroupCursor, CursorPage, FetchFrom, Gap, GroupCursor, GroupRetention, GroupStatus,
     UnsentPost, Unshared,
 };
+pub use overlane_peer::groups::{
+    BadTableCursor, GroupKind, GroupOptions, Lookup, TABLE_KEY_MAX_BYTES, TABLE_VALUE_MAX_BYTES,
+    TableChanges, TableCursor, TableEntry, TableError, TablePage, TableWrite,
+};
 pub use posting::{PostOptions, PostedBatch};
 pub use rooms::GroupLive;
 pub(crate) use rooms::driver_waker;
@@ -53,6 +59,7 @@ pub use subscriptions::{
     Start, Subscription, SubscriptionError, SubscriptionStatus, Subscriptions,
 };
 pub(crate) use subscriptions::{SubscriptionSyncs, catch_up, feed_subscriptions};
+pub use tables::{Table, TableEvent, TableWatch};
 
 use crate::node::Node;
 use crate::runtime::GroupWatch;
@@ -80,10 +87,29 @@ impl Node {
     /// # Errors
     /// [`GroupsError`] if the name is invalid or taken, or a limit is reached.
     pub async fn create_group(&self, name: &str, hosts: &[Did]) -> Result<Group, GroupsError> {
+        let mut options = GroupOptions::default();
+        options.hosts = hosts.to_vec();
+        self.create_group_with(name, options).await
+    }
+
+    /// Like [`create_group`](Self::create_group), for a group of any kind, such as one to which only its owner posts.
+    ///
+    /// # Errors
+    /// Those of [`create_group`](Self::create_group), or a group that is no table has writers.
+    pub async fn create_group_with(
+        &self,
+        name: &str,
+        options: GroupOptions,
+    ) -> Result<Group, GroupsError> {
         let name = name.to_owned();
-        let hosts = hosts.to_vec();
-        let view = self.group_view(Ask::Create { name, hosts }).await?;
-        Ok(self.group(view.group))
+        let create = self
+            .parts()
+            .groups
+            .command(move |groups, id, now| groups.create_with(id, name, options, now));
+        match create.await? {
+            Reply::Group(view) => Ok(self.group(view.group)),
+            _ => Err(GroupsError::Closed),
+        }
     }
 
     /// Joins a group as a member, a host or both, as its roster specifies. Unless a host is linked,

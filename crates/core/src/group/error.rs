@@ -38,6 +38,32 @@ pub enum GroupError {
         /// The author.
         author: Did,
     },
+    /// The group was created with `--only-owner-posts`, and another account tried to post.
+    #[code("group/only_owner_posts", Rejected)]
+    #[remedy = "send the owner a message, or post to another group"]
+    #[error("only the group's owner, {owner}, may post to it")]
+    OnlyOwnerPosts {
+        /// The owner.
+        owner: Did,
+    },
+    /// An account that is neither the table's owner nor one of its writers tried to change a key.
+    #[code("table/not_a_writer", Rejected)]
+    #[remedy = "ask the table's owner to run `overlane group invite TABLE NAME --writer`"]
+    #[error("{author} may read this table, but is not one of its writers")]
+    NotAWriter {
+        /// The author.
+        author: Did,
+    },
+    /// The operation is for logs of posts, and this group is a table.
+    #[code("group/is_table", Usage)]
+    #[remedy = "use the `{overlane} table` commands; a table has no posts, subscriptions or retention"]
+    #[error("this group is a table, which has keys and values instead of posts")]
+    IsTable,
+    /// The operation is for tables, and this group is a log of posts.
+    #[code("table/not_a_table", Usage)]
+    #[remedy = "use the `{overlane} group` commands, or create a table with `{overlane} table create NAME`"]
+    #[error("this group is not a table")]
+    NotATable,
     /// A post was written before this member joined or after it left, so the member has no key for it.
     #[code("group/no_key", RefusedByBound)]
     #[remedy(NOTHING)]

@@ -23,14 +23,16 @@ mod history;
 mod key;
 mod post;
 mod roster;
+mod terms;
 mod verifier;
 
 pub use error::GroupError;
 pub use history::{HistorySubject, SignedHistory};
 pub use key::{GroupKey, WRAPPED_KEY_MAX_BYTES};
-pub use post::{POST_BODY_MAX_BYTES, POST_MAX_BYTES, Post, PostSubject, StoredPost};
+pub use post::{KeyVersion, POST_BODY_MAX_BYTES, POST_MAX_BYTES, Post, PostSubject, StoredPost};
 pub use roster::{
     GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, GroupId, Membership, ROSTER_TTL_MAX_MS, Roster,
     RosterSubject,
 };
+pub use terms::{GroupKind, TABLE_WRITERS_MAX, Terms};
 pub use verifier::{POST_DELEGATIONS_MAX, PostFacts, PostVerifier, ValidPost};

@@ -17,13 +17,26 @@ pub const POST_MAX_BYTES: usize = DATA_MAX_BYTES - 1024;
 pub const POST_BODY_MAX_BYTES: usize = POST_MAX_BYTES - 1024;
 
 record! {
-    /// `[group, epoch, nonce, ciphertext]`.
+    /// `[key hash, version]`: what a host sees of a table's entry.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct KeyVersion {
+        /// The entry's key, hashed under a secret of the members.
+        pub key_hash: [u8; 16],
+        /// An entry replaces those of its key that have a lower version.
+        pub version: u64,
+    }
+}
+
+record! {
+    /// `[group, epoch, nonce, ciphertext]`. A table's entry appends its [`KeyVersion`].
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct PostSubject {
+    pub struct PostSubject else "post" {
         group: GroupId,
         epoch: u64,
         nonce: [u8; 24],
         ciphertext: Vec<u8>,
+    } later {
+        key_version: Option<KeyVersion>,
     }
 }
 
@@ -40,6 +53,18 @@ impl PostSubject {
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
+
+    /// The key and version of a table's entry.
+    pub fn key_version(&self) -> Option<KeyVersion> {
+        self.key_version
+    }
+
+    /// Changes the version of a table's entry, which must then be signed again.
+    pub fn set_version(&mut self, version: u64) {
+        if let Some(entry) = &mut self.key_version {
+            entry.version = version;
+        }
+    }
 }
 
 impl Post {
@@ -55,6 +80,18 @@ impl Post {
         nonce: [u8; 24],
         now_ms: u64,
     ) -> Result<Self, GroupError> {
+        Self::write_entry(group, key, author, body, nonce, None, now_ms)
+    }
+
+    pub(super) fn write_entry(
+        group: GroupId,
+        key: &GroupKey,
+        author: &Signer,
+        body: &[u8],
+        nonce: [u8; 24],
+        key_version: Option<KeyVersion>,
+        now_ms: u64,
+    ) -> Result<Self, GroupError> {
         let (found, bound) = (body.len(), POST_BODY_MAX_BYTES);
         if found > bound {
             let what = "bytes in a post";
@@ -65,6 +102,7 @@ impl Post {
             epoch: key.epoch(),
             nonce,
             ciphertext: key.seal(group, author.did(), &nonce, body)?,
+            key_version,
         };
         let life = Life {
             issued_ms: now_ms,
@@ -131,6 +169,7 @@ pub struct StoredPost<'a> {
     epoch: u64,
     nonce: [u8; 24],
     ciphertext: &'a [u8],
+    key_version: Option<KeyVersion>,
     written_ms: u64,
 }
 
@@ -142,12 +181,17 @@ impl<'a> StoredPost<'a> {
     pub fn read(bytes: &'a [u8]) -> Result<Self, CborError> {
         let mut reader = Reader::new(bytes);
         reader.expect_array(5)?;
-        reader.expect_array(4)?;
+        let at = reader.at();
+        let fields = reader.array()?;
+        if !(4..=5).contains(&fields) {
+            return Err(Reader::invalid(at, "post"));
+        }
         Ok(Self {
             group: reader.value()?,
             epoch: reader.value()?,
             nonce: reader.value()?,
             ciphertext: reader.bytes()?,
+            key_version: (fields == 5).then(|| reader.value()).transpose()?,
             written_ms: Life::decode_fields(&mut reader)?.issued_ms,
         })
     }
@@ -155,6 +199,11 @@ impl<'a> StoredPost<'a> {
     /// The epoch under whose key it is sealed.
     pub fn epoch(&self) -> u64 {
         self.epoch
+    }
+
+    /// The key and version of a table's entry.
+    pub fn key_version(&self) -> Option<KeyVersion> {
+        self.key_version
     }
 
     /// The nonce that its author chose.

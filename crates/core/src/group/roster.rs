@@ -2,12 +2,15 @@
 
 use super::error::GroupError;
 use super::key::{GroupKey, WRAPPED_KEY_MAX_BYTES};
+use super::terms::{GroupKind, TABLE_WRITERS_MAX, Terms};
 use crate::identity::{
     DELEGATION_TTL_MAX_MS, Statement, Subject, Verified, VerifyContext, sealed, transcript,
 };
 use crate::ids::{Did, NetworkId, NotHex, parse_hex};
 use crate::seal::SealingSecret;
-use crate::wire::cbor::{CborError, CborReason, from_slice, record, to_vec};
+use crate::wire::cbor::{
+    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 use std::fmt;
 
 /// The most members of a group, its owner included. More members or hosts are refused with `group/over_bound`.
@@ -24,8 +27,9 @@ pub const ROSTER_TTL_MAX_MS: u64 = DELEGATION_TTL_MAX_MS;
 const GROUP_CONTEXT: &str = "overlane group";
 
 /// The most bytes of a roster.
-const ROSTER_MAX_BYTES: usize =
-    GROUP_MEMBERS_MAX * (24 + WRAPPED_KEY_MAX_BYTES) + GROUP_HOSTS_MAX * 21 + 1024;
+const ROSTER_MAX_BYTES: usize = GROUP_MEMBERS_MAX * (24 + WRAPPED_KEY_MAX_BYTES)
+    + (GROUP_HOSTS_MAX + TABLE_WRITERS_MAX) * 21
+    + 1024;
 
 const _: () = assert!(ROSTER_MAX_BYTES < crate::wire::bounds::DATA_MAX_BYTES);
 
@@ -46,17 +50,15 @@ record! {
     }
 }
 
-record! {
-    /// `[nonce, revision, epoch, members, hosts]`.
-    #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct RosterSubject {
-        nonce: [u8; 16],
-        revision: u64,
-        epoch: u64,
-        members: Vec<Membership> [max GROUP_MEMBERS_MAX],
-        hosts: Vec<Did> [max GROUP_HOSTS_MAX],
-    }
-    check(Self::ascends) else "roster: not ascending" at 1
+/// `[nonce, revision, epoch, members, hosts]`. Any group but a plain log appends its [`Terms`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RosterSubject {
+    nonce: [u8; 16],
+    revision: u64,
+    epoch: u64,
+    members: Vec<Membership>,
+    hosts: Vec<Did>,
+    terms: Terms,
 }
 
 /// A roster: its signer is the group's owner.
@@ -99,7 +101,33 @@ impl RosterSubject {
             epoch,
             members,
             hosts,
+            terms: Terms::default(),
         })
+    }
+
+    /// Replaces the terms of a plain log, sorting and deduplicating their writers.
+    ///
+    /// # Errors
+    /// Too many writers.
+    pub fn with_terms(mut self, mut terms: Terms) -> Result<Self, GroupError> {
+        for accounts in [&mut terms.writers, &mut terms.former_writers] {
+            accounts.sort_unstable();
+            accounts.dedup();
+        }
+        if terms.all_writers() > TABLE_WRITERS_MAX {
+            return Err(GroupError::OverBound {
+                what: "past and present writers",
+                found: terms.all_writers(),
+                bound: TABLE_WRITERS_MAX,
+            });
+        }
+        self.terms = terms;
+        Ok(self)
+    }
+
+    /// The group's kind and writers.
+    pub fn terms(&self) -> &Terms {
+        &self.terms
     }
 
     /// The nonce that distinguishes this group from its owner's other groups.
@@ -145,6 +173,50 @@ impl RosterSubject {
     }
 }
 
+impl Encode for RosterSubject {
+    fn encode(&self, writer: &mut Writer) {
+        let has_terms = self.terms.kind != GroupKind::Log;
+        writer
+            .array(5 + usize::from(has_terms))
+            .value(&self.nonce)
+            .uint(self.revision)
+            .uint(self.epoch)
+            .list(&self.members)
+            .list(&self.hosts);
+        if has_terms {
+            writer.value(&self.terms);
+        }
+    }
+}
+
+impl<'a> Decode<'a> for RosterSubject {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        let fields = reader.array()?;
+        if !(5..=6).contains(&fields) {
+            return Err(Reader::invalid(at, "roster"));
+        }
+        let mut subject = Self {
+            nonce: reader.value()?,
+            revision: reader.uint()?,
+            epoch: reader.uint()?,
+            members: reader.list(GROUP_MEMBERS_MAX)?,
+            hosts: reader.list(GROUP_HOSTS_MAX)?,
+            terms: Terms::default(),
+        };
+        if fields == 6 {
+            subject.terms = reader.value()?;
+            if subject.terms.kind == GroupKind::Log {
+                return Err(Reader::invalid(at, "roster"));
+            }
+        }
+        if !subject.ascends() {
+            return Err(Reader::invalid(at + 1, "roster: not ascending"));
+        }
+        Ok(subject)
+    }
+}
+
 impl Roster {
     /// The canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -163,6 +235,14 @@ impl Roster {
         }
         let roster: Self = from_slice(bytes)?;
         Ok(Verified::verify(roster, context)?)
+    }
+
+    /// Whether the group's kind lets this account write now. It must be a member too.
+    pub fn lets_write(&self, account: &Did) -> bool {
+        let terms = self.subject().terms();
+        terms.kind == GroupKind::Log
+            || *account == self.signer()
+            || terms.writers.binary_search(account).is_ok()
     }
 
     /// The roster's group.

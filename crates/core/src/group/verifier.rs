@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::error::GroupError;
 use super::key::GroupKey;
-use super::post::{POST_MAX_BYTES, Post, PostSubject};
+use super::post::{KeyVersion, POST_MAX_BYTES, Post, PostSubject};
 use super::roster::GroupId;
 use crate::identity::{
     Batch, BatchSecret, Delegation, Life, RawStatement, Signer, Strict, Verifier,
@@ -37,6 +37,8 @@ pub struct PostFacts {
     pub epoch: u64,
     /// The date that its author gave it, in milliseconds of Unix time.
     pub written_ms: u64,
+    /// The key and version of a table's entry.
+    pub key_version: Option<KeyVersion>,
 }
 
 /// Proof that a post is valid.
@@ -52,6 +54,7 @@ impl ValidPost {
             author: delegation.did(),
             epoch: subject.epoch(),
             written_ms: life.issued_ms,
+            key_version: subject.key_version(),
         })
     }
 
@@ -68,7 +71,23 @@ impl ValidPost {
         nonce: [u8; 24],
         now_ms: u64,
     ) -> Result<(Vec<u8>, Option<Self>), GroupError> {
-        let post = Post::write(group, key, author, body, nonce, now_ms)?;
+        Self::write_entry(group, key, author, body, nonce, None, now_ms)
+    }
+
+    /// Like [`write`](Self::write). With `key_version`, the post is an entry of a table.
+    ///
+    /// # Errors
+    /// The body is too long.
+    pub fn write_entry(
+        group: GroupId,
+        key: &GroupKey,
+        author: &Signer,
+        body: &[u8],
+        nonce: [u8; 24],
+        key_version: Option<KeyVersion>,
+        now_ms: u64,
+    ) -> Result<(Vec<u8>, Option<Self>), GroupError> {
+        let post = Post::write_entry(group, key, author, body, nonce, key_version, now_ms)?;
         let (bytes, life, delegation) = (post.to_bytes(), post.life(), author.delegation());
         let is_valid =
             bytes.len() <= POST_MAX_BYTES && delegation.check_life(life.issued_ms).is_ok();

@@ -403,6 +403,7 @@ fn limit_status(code: &str) -> StatusCode {
             "too_large" | "folder_too_large" | "record_too_large" | "oversized" | "over_bound"
             | "quota_over_burst",
         ) => StatusCode::PAYLOAD_TOO_LARGE,
+        ("table", "full") => StatusCode::PAYLOAD_TOO_LARGE,
         (
             "overlay",
             "not_member" | "removed" | "other_overlay" | "invitation_expired" | "invitation_used"
@@ -421,7 +422,9 @@ fn limit_status(code: &str) -> StatusCode {
         | ("group", "not_a_member")
         | ("share", "not_a_file")
         | ("link", "refused_by_peer") => StatusCode::FAILED_DEPENDENCY,
-        ("delivery", "refused") => StatusCode::FORBIDDEN,
+        ("delivery", "refused") | ("group", "only_owner_posts") | ("table", "not_a_writer") => {
+            StatusCode::FORBIDDEN
+        }
         _ => StatusCode::CONFLICT,
     }
 }

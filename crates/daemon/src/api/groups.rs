@@ -8,15 +8,18 @@ pub(super) mod refused;
 pub(super) mod retention;
 pub(super) mod rooms;
 pub(super) mod subscriptions;
+pub(super) mod tables;
 pub(super) mod unsent;
 
 use std::collections::BTreeMap;
 
 use axum::response::Response;
+use futures_util::future::try_join_all;
 use futures_util::stream::unfold;
 use overlane_runtime::Node;
 use overlane_runtime::groups::{
-    Follow, Group, GroupCounters, GroupNumbers, GroupView, GroupsError, PostView,
+    Follow, Group, GroupCounters, GroupKind, GroupNumbers, GroupOptions, GroupView, GroupsError,
+    PostView,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -36,6 +39,11 @@ pub struct GroupReport {
     pub group: String,
     /// The group's local name.
     pub name: String,
+    /// `log`, `owner_log` if only the owner posts, or `table`. It is `log` until the first roster is received.
+    #[cfg_attr(test, schema(value_type = String))]
+    pub kind: GroupKind,
+    /// The accounts that may write to a table besides its owner.
+    pub writers: Vec<String>,
     /// The owner's DID.
     pub owner: String,
     /// Whether this node is the owner.
@@ -97,6 +105,13 @@ pub struct CreateGroupRequest {
     /// The DIDs of additional hosts.
     #[serde(default)]
     pub hosts: Vec<String>,
+    /// `log`, which is the default, `owner_log` if only the owner may post, or `table`. It cannot be changed later.
+    #[serde(default)]
+    #[cfg_attr(test, schema(value_type = String))]
+    pub kind: GroupKind,
+    /// The accounts that may write to a table besides its owner, once they are invited.
+    #[serde(default)]
+    pub writers: Vec<String>,
 }
 
 /// A request to remove an account from a group.
@@ -313,10 +328,16 @@ pub(super) async fn list(daemon: Shared, params: ListParams) -> Answer<GroupsRep
 }
 
 pub(super) async fn create(daemon: Shared, asked: CreateGroupRequest) -> Answer<GroupReport> {
-    let CreateGroupRequest { name, hosts } = asked;
-    let hosts =
-        futures_util::future::try_join_all(hosts.iter().map(|host| daemon.resolve(host))).await;
-    let group = daemon.node.create_group(&name, &hosts?).await?;
+    let mut options = GroupOptions::default().kind(asked.kind);
+    options.hosts = try_join_all(asked.hosts.iter().map(|host| daemon.resolve(host))).await?;
+    options.writers = try_join_all(
+        asked
+            .writers
+            .iter()
+            .map(|writer| daemon.destination(writer)),
+    )
+    .await?;
+    let group = daemon.node.create_group_with(&asked.name, options).await?;
     Ok(report(&group.view().await?))
 }
 
@@ -514,6 +535,8 @@ fn report(view: &GroupView) -> GroupReport {
     GroupReport {
         group: view.group.to_string(),
         name: view.name.clone(),
+        kind: view.kind,
+        writers: all(&view.writers),
         owner: view.owner.to_string(),
         owned: view.owned,
         member: view.member,

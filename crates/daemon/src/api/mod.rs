@@ -121,6 +121,10 @@ pub use groups::subscriptions::{
     SubscribeRequest, SubscriptionReport, SubscriptionStart, SubscriptionsReport,
     UnsubscribeRequest,
 };
+pub use groups::tables::{
+    ChangesReport, DeleteKeysRequest, GetKeyRequest, KeyReport, KeysReport, KeysWritten,
+    ListKeysRequest, PutKeysRequest, TableEntryReport, TablePut, WatchKeysRequest,
+};
 pub use groups::unsent::{UnsentPostReport, UnsentPostsReport, UnsentPostsRequest};
 pub use groups::{
     CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, LeftReport,

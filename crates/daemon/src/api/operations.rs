@@ -328,6 +328,28 @@ declare_operations! {
     WHO: GET "/v1/groups/who", callers(GroupApps), waits(Always), verbatim()
         => groups::rooms::who(Query<groups::rooms::WhoParams>) -> Json<WhoReport>;
 
+    // Tables. They are groups, so the operations above create, join and leave them.
+
+    /// Sets up to 1,024 keys of a table in a shared commit. They wait on this node until a host is reachable.
+    PUT_KEYS: POST "/v1/tables/put", callers(GroupApps), body(Batch), verbatim()
+        => groups::tables::put_keys(Json<PutKeysRequest>) -> Json<KeysWritten>;
+
+    /// Deletes up to 1,024 keys of a table in a shared commit.
+    DELETE_KEYS: POST "/v1/tables/delete", callers(GroupApps), body(Batch), verbatim()
+        => groups::tables::delete_keys(Json<DeleteKeysRequest>) -> Json<KeysWritten>;
+
+    /// Reads one key of a table.
+    GET_KEY: POST "/v1/tables/get", callers(GroupApps), verbatim()
+        => groups::tables::get_key(Json<GetKeyRequest>) -> Json<KeyReport>;
+
+    /// Reads a page of the keys that start with a prefix.
+    LIST_KEYS: POST "/v1/tables/list", callers(GroupApps), verbatim()
+        => groups::tables::list_keys(Json<ListKeysRequest>) -> Json<KeysReport>;
+
+    /// Reads a page of a watch: first the present values, then a marker, and then the changes.
+    WATCH_KEYS: POST "/v1/tables/watch", callers(GroupApps), verbatim()
+        => groups::tables::watch_keys(Json<WatchKeysRequest>, Query<groups::tables::WatchParams>) -> Json<ChangesReport>;
+
     // Files and remote objects.
 
     /// Lists the stored references.

@@ -97,7 +97,9 @@ impl Group {
     /// Whether a current member was also one at this Unix time.
     pub(super) fn was_member_at(&self, account: &Did, at_ms: u64, now: Now) -> bool {
         let removed_ms = self.histories.merged.removed_ms(account);
-        self.is_member_since(account, at_ms, now)
+        // Every member of a table may read all of it.
+        self.is_table() && self.has(account)
+            || self.is_member_since(account, at_ms, now)
             || self.histories.merged.has(account, Role::Member)
                 && self.keyring.periods.contain(account, at_ms, removed_ms)
     }

@@ -347,6 +347,11 @@ impl Groups {
                 .push(Arrival::new(entry, envelope));
         }
         for (log, mut staged) in staged {
+            if let Some(group) = self.groups.get_mut(&log).filter(|group| group.is_table()) {
+                // Its entries have versions instead of an order.
+                group.order.is_behind = false;
+                continue;
+            }
             staged.sort_by_key(|arrival| arrival.seq);
             let advanced = self.advance_order(log, &staged, now);
             self.check(advanced)?;

@@ -173,11 +173,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         end: Bookmark,
     ) -> Closing<Option<ItemSet>, S> {
         let last = self.store.entry(log, end.seq.saturating_sub(1));
-        // A restored log gives that number to another envelope, at another time.
-        if last
-            .map_err(LogsError::Store)?
-            .is_none_or(|entry| entry.stored_ms != end.stored_ms)
-        {
+        let has_end = match last.map_err(LogsError::Store)? {
+            // A restored log gives that number to another envelope, at another time.
+            Some(entry) => entry.stored_ms == end.stored_ms,
+            // A table often replaces its last envelope. A restore also restarts the node, after which peers compare everything.
+            None => self.rules.table_limits(log).is_some() && end.seq < self.meta(log)?.next_seq,
+        };
+        if !has_end {
             return Ok(None);
         }
         recent_set(&mut self.store, log, end.seq).map_err(LogsError::Store)

@@ -13,6 +13,7 @@ mod run;
 mod send;
 mod start;
 mod store;
+mod tables;
 mod values;
 
 use std::path::PathBuf;
@@ -29,7 +30,8 @@ pub(super) use contacts::Contact;
 use delivery::RECV_HELP;
 pub(super) use delivery::{Nack, Outbox, Queue, Recv, Selection};
 pub(super) use groups::{
-    GroupInvite, GroupJoin, GroupLimits, GroupLog, GroupRefusals, Groups, LogStart, Post, Subscribe,
+    GroupCreate, GroupInvite, GroupJoin, GroupLimits, GroupLog, GroupRefusals, Groups, LogStart,
+    Post, Subscribe,
 };
 pub(super) use keys::{Init, Key, Lock};
 pub(super) use members::{Invite, Member};
@@ -42,6 +44,7 @@ use send::{SEND_HELP, TRANSACTION_HELP, class_name};
 use start::START_HELP;
 pub(super) use start::Start;
 pub(super) use store::Store;
+pub(super) use tables::Tables;
 pub(super) use values::DAY_MS;
 use values::{number, one_of, real_path, seconds};
 
@@ -194,6 +197,12 @@ pub(super) enum Command {
         after_help = "Example: overlane group create team\n         overlane group post team \"hello\""
     )]
     Group(Groups),
+    /// Keep the current value of each key, on every member
+    #[command(
+        subcommand,
+        after_help = "Example: overlane table create prices\n         overlane table put prices 4711 4.50"
+    )]
+    Table(Tables),
     /// Print the URL of the web dashboard
     ///
     /// The running node opens a loopback port for it, unless api.listen is set.

@@ -9,6 +9,7 @@ mod post;
 mod refused;
 mod retention;
 mod subscriptions;
+mod tables;
 mod who;
 
 use std::io::IsTerminal;
@@ -19,17 +20,18 @@ use overlane_daemon::api::{
     RemoveGroupRequest, SyncedReport, counted, instant, operations as op,
 };
 use overlane_home::internal::wall_ms;
-use overlane_node::groups::{GroupId, GroupTicket};
+use overlane_node::groups::{GroupId, GroupKind, GroupTicket};
 use overlane_node::home::Home;
 use overlane_peer::groups::GROUP_TICKET_URL_MAX_BYTES;
 use overlane_peer::groups::find_by_name;
 use serde::Serialize;
 use serde_json::json;
 
-use super::args::Groups;
+use super::args::{GroupCreate, Groups};
 use super::output::{Done, Failure, Output, Text, names, notice, size};
 use super::{request, shell_word};
 pub(super) use join::list_invitations;
+pub(super) use tables::tables;
 
 /// Runs a `group` command.
 pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
@@ -38,21 +40,16 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
 
 fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
     match asked {
-        Groups::Create { name, hosts } => {
-            let asked = CreateGroupRequest { name, hosts };
-            let made = request::send(home, op::CREATE_GROUP.with(&asked))?;
-            output.answer(&made, |made| {
-                let (overlane, name) = (&output.overlane, shell_word(&made.name));
-                let mut text = Text::new(format_args!("created the group {}", made.name));
-                let member = if output.is_terminal() { "NAME" } else { "DID" };
-                text.detail("id", &made.group)
-                    .line(format_args!(
-                        "to add a member: {overlane} group invite {name} {member}"
-                    ))
-                    .append(how_to_use(&made.name, output));
-                text
-            })?;
-            hosts::advise_second_host(home, &made, output);
+        Groups::Create {
+            group,
+            only_owner_posts,
+        } => {
+            let kind = if only_owner_posts {
+                GroupKind::OwnerLog
+            } else {
+                GroupKind::Log
+            };
+            return create(home, group, kind, Vec::new(), output);
         }
         Groups::List => {
             let report = request::send(home, op::LIST_GROUPS)?;
@@ -151,6 +148,43 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
+/// Creates a group or a table.
+fn create(
+    home: &Home,
+    args: GroupCreate,
+    kind: GroupKind,
+    writers: Vec<String>,
+    output: &Output,
+) -> Result<Done, Failure> {
+    let GroupCreate { name, hosts } = args;
+    let asked = CreateGroupRequest {
+        name,
+        hosts,
+        kind,
+        writers,
+    };
+    let made = request::send(home, op::CREATE_GROUP.with(&asked))?;
+    output.answer(&made, |made| {
+        let overlane = &output.overlane;
+        let name = shell_word(&made.name);
+        let noun = if kind == GroupKind::Table {
+            "table"
+        } else {
+            "group"
+        };
+        let mut text = Text::new(format_args!("created the {noun} {}", made.name));
+        let member = if output.is_terminal() { "NAME" } else { "DID" };
+        text.detail("id", &made.group)
+            .line(format_args!(
+                "to add a member: {overlane} group invite {name} {member}"
+            ))
+            .append(how_to_use(made, output));
+        text
+    })?;
+    hosts::advise_second_host(home, &made, output);
+    Ok(Done::Yes)
+}
+
 fn remove(home: &Home, asked: &RemoveGroupRequest, output: &Output) -> Result<Done, Failure> {
     let report = request::send(home, op::REMOVE_FROM_GROUP.with(asked))?;
     // A script is not kept waiting, so it gets the condition instead of the outcome.
@@ -178,9 +212,27 @@ fn remove(home: &Home, asked: &RemoveGroupRequest, output: &Output) -> Result<Do
     Ok(Done::Yes)
 }
 
-fn how_to_use(group: &str, output: &Output) -> Text {
+fn how_to_use(group: &GroupReport, output: &Output) -> Text {
     let overlane = &output.overlane;
-    let name = shell_word(group);
+    let name = shell_word(&group.name);
+    match group.kind {
+        GroupKind::Table if group.owned => {
+            return Text::new(format_args!(
+                "to set a key:    {overlane} table put {name} KEY VALUE"
+            ));
+        }
+        GroupKind::Table => {
+            return Text::new(format_args!(
+                "to read:         {overlane} table list {name}"
+            ));
+        }
+        GroupKind::OwnerLog if !group.owned => {
+            return Text::new(format_args!(
+                "to read:         {overlane} group log {name} --follow"
+            ));
+        }
+        GroupKind::Log | GroupKind::OwnerLog => {}
+    }
     let mut text = Text::new(format_args!(
         "to post:         {overlane} group post {name} \"hello\""
     ));
@@ -373,11 +425,16 @@ fn fields(group: &GroupReport) -> Text {
     };
     let mut text = Text::default();
     text.field("role", role)
-        .field("members", group.members.len())
-        .field(
-            "posts",
-            format_args!("{} ({})", group.posts, size(group.bytes)),
-        );
+        .field("members", group.members.len());
+    let stored = format!("{} ({})", group.posts, size(group.bytes));
+    match group.kind {
+        GroupKind::Log => text.field("posts", stored),
+        GroupKind::OwnerLog => text.field("posts", format_args!("{stored}, only by the owner")),
+        GroupKind::Table => text.field("keys", format_args!("{stored}, including deleted ones")),
+    };
+    for writer in &group.writers {
+        text.field("writer", names::label(writer));
+    }
     if group.waiting > 0 {
         text.field("unsent", counted(group.waiting, "post"));
     }

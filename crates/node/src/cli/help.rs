@@ -44,7 +44,10 @@ const ALL: &[Group] = &[
             "transaction",
         ],
     ),
-    ("Groups and files", &["group", "share", "fetch", "ref"]),
+    (
+        "Groups and files",
+        &["group", "table", "share", "fetch", "ref"],
+    ),
     (
         "Monitor",
         &[

@@ -230,6 +230,7 @@ fn run(
         Command::Fetch(asked) => share::fetch(&home, &asked, &output),
         Command::Inbox(asked) => inbox::inbox(&home, &asked, &output),
         Command::Ref(asked) => refs::refs(&home, &asked, &output),
+        Command::Table(asked) => groups::tables(&home, asked, &output),
         Command::Group(asked) => groups::groups(&home, asked, &output).inspect_err(|failure| {
             if failure.code() == "api/no_such_group" && output.is_terminal() {
                 groups::list_invitations(&home, &output);

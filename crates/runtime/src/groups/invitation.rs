@@ -13,6 +13,7 @@ use super::{Group, GroupTicket, GroupsError};
 pub struct GroupInvitation {
     members: Vec<AccountKey>,
     hosts: Vec<Did>,
+    writers: Vec<Did>,
     history: bool,
     skips_former: bool,
 }
@@ -27,6 +28,12 @@ impl GroupInvitation {
     pub fn member(mut self, account: AccountKey) -> Self {
         self.members.push(account);
         self
+    }
+
+    /// Adds a member of a table that may also write to it. It may be a member already.
+    pub fn writer(mut self, account: AccountKey) -> Self {
+        self.writers.push(account.did());
+        self.member(account)
     }
 
     /// Adds an account that stores and serves the posts. It can read them only if it is a member too.
@@ -97,6 +104,7 @@ impl Group {
             admissions.members.insert(account.did(), key);
         }
         admissions.hosts.extend(invitation.hosts);
+        admissions.writers = invitation.writers;
         admissions.earlier_posts = invitation.history;
         admissions.skips_former = invitation.skips_former;
         let contacts = self.node.contacts().list();

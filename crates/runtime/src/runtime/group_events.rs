@@ -70,6 +70,15 @@ impl GroupEvents {
 }
 
 impl GroupWatch {
+    /// Whether there has been an event since the last call, or the node has ended.
+    pub(crate) fn take_change(&mut self) -> bool {
+        let has_changed = self.0.has_changed().unwrap_or(true);
+        if has_changed {
+            self.0.mark_unchanged();
+        }
+        has_changed
+    }
+
     /// Returns once there has been an event since the last call, or the node has ended.
     pub(crate) async fn changed(&mut self) {
         let _ = self.0.changed().await;

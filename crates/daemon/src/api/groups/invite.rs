@@ -42,6 +42,9 @@ pub struct GroupInvitationRequest {
     /// Whether the members can also read the posts from before their invitation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub history: bool,
+    /// Whether the members may also write to a table.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub writer: bool,
 }
 
 /// The result of an invitation.
@@ -93,6 +96,11 @@ pub(in crate::api) async fn invite(
             "only a member can read the history: omit history, or invite a member",
         ));
     }
+    if asked.writer && !as_member {
+        return Err(bad_request(
+            "only a member can write: omit writer, or invite a member",
+        ));
+    }
     let (audience, mut accounts) = accounts_of(&daemon, &asked).await?;
     let mut invitation = GroupInvitation::new().history(asked.history);
     let former_members = group.status().await?.former_members;
@@ -115,6 +123,7 @@ pub(in crate::api) async fn invite(
     let (mut invited, mut already, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
     for (account, key) in lookups {
         match key {
+            Ok(Some(key)) if asked.writer => invitation = invitation.writer(key),
             Ok(Some(key)) => invitation = invitation.member(key),
             Ok(None) => {}
             Err(error) => {
@@ -126,7 +135,8 @@ pub(in crate::api) async fn invite(
             invitation = invitation.host(account);
         }
         let has_roles = (!as_member || view.members.contains(&account))
-            && (!as_host || view.hosts.contains(&account));
+            && (!as_host || view.hosts.contains(&account))
+            && (!asked.writer || view.writers.contains(&account));
         match has_roles {
             true => already.push(account),
             false => invited.push(account),

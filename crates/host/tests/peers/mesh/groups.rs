@@ -54,6 +54,8 @@ pub(crate) struct GroupWorker {
     pub(crate) given: u64,
     pub(crate) taken: u64,
     pub(crate) said: u64,
+    /// The bytes of the messages that it has read.
+    pub(crate) given_bytes: usize,
     last_ask: u64,
     starts: u8,
 }
@@ -185,6 +187,7 @@ impl Mesh {
             return self.report(to, Report::Groups(Effect::Taken));
         }
         worker.given += 1;
+        worker.given_bytes += body.len();
         let (did, now) = (self.nodes[from].did, self.groups_now(to));
         let account = Box::new(self.nodes[from].signer.delegation().account().clone());
         self.group_machine(to)

@@ -14,11 +14,11 @@ pub(in crate::cli) enum Groups {
     /// Create a group that this node owns and hosts
     #[command(after_help = "Example: overlane group create team")]
     Create {
-        /// The group's name
-        name: String,
-        /// Another node that may host the group once it has joined; can be repeated
-        #[arg(long = "host", value_name = "DID")]
-        hosts: Vec<String>,
+        #[command(flatten)]
+        group: GroupCreate,
+        /// Let members only read; this cannot be changed later
+        #[arg(long)]
+        only_owner_posts: bool,
     },
     /// List groups with their hosts, post counts and latest errors
     #[command(after_help = "Example: overlane group list --json")]
@@ -172,6 +172,16 @@ pub(in crate::cli) enum Groups {
     },
 }
 
+// The arguments that `group create` and `table create` share.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct GroupCreate {
+    /// Its name
+    pub(in crate::cli) name: String,
+    /// Another node that may host it once it has joined; can be repeated
+    #[arg(long = "host", value_name = "DID")]
+    pub(in crate::cli) hosts: Vec<String>,
+}
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct GroupInvite {
     /// The group's local name or ID
@@ -188,6 +198,9 @@ pub(in crate::cli) struct GroupInvite {
     /// Let it read all earlier posts too; this also works for an existing member
     #[arg(long, conflicts_with = "host_only")]
     pub(in crate::cli) history: bool,
+    /// In a table, also let it write; this also works for an existing member
+    #[arg(long, conflicts_with = "host_only")]
+    pub(in crate::cli) writer: bool,
     /// Also let it host the group
     #[arg(long)]
     pub(in crate::cli) host: bool,

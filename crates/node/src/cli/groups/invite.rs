@@ -27,6 +27,7 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
     asked.host = args.host || args.host_only;
     asked.history = args.history;
     asked.all = args.all;
+    asked.writer = args.writer;
     let report = request::send(home, op::INVITE_TO_GROUP.with(&asked));
     let report = report.map_err(|failure| match failure.code() {
         "group/in_already" => failure.with_remedy(format!(
