@@ -1,7 +1,7 @@
 // The interface of bindings.js, which wasm-bindgen generates from the overlane-web crate.
 import type {
   GroupInfo, LiveMessage, MessageInfo, NackOptions, NodeEvent, NodeOptions, Page, Post, PresenceChange, ReceiveOptions, RefusedPost, Reply,
-  PublishedName, Selection, SendOptions, SendStatus, Status, TicketInfo, UnsentPost, Usage,
+  PublishedName, Selection, SendOptions, SendStatus, Status, TableEntry, TicketInfo, UnsentPost, Usage,
 } from "./records.js";
 
 type Bytes = Uint8Array<ArrayBuffer>;
@@ -114,6 +114,14 @@ export interface WebNode {
   retryPosts(group: string, posts: string[]): Promise<{ id: string }[]>;
   discardPosts(group: string, posts: string[]): Promise<void>;
   leaveGroup(group: string): Promise<void>;
+  writeTable(table: string, writes: { key: string; value?: string | Uint8Array | undefined }[]): Promise<void>;
+  getKey(table: string, key: string): Promise<{ entry?: Omit<TableEntry, "text">; current: boolean }>;
+  listKeys(
+    table: string, options: { prefix: string; after: string | undefined },
+  ): Promise<{ entries: Omit<TableEntry, "text">[]; next?: string; unreadable: number; current: boolean }>;
+  watchKeys(
+    table: string, options: { prefix: string; cursor: string | undefined }, signal?: AbortSignal,
+  ): Promise<{ entries: Omit<TableEntry, "text">[]; marker?: boolean; cursor: string }>;
   fetch(ticket: string, signal?: AbortSignal): Promise<WebFetch>;
 }
 

@@ -10,6 +10,7 @@ import { stopAndDelete } from "./shared/logout.js";
 
 export { Download } from "./download.js";
 export { Group } from "./group.js";
+export { Table } from "./table.js";
 export { ErrorReply, Retry } from "./worker.js";
 export { OverlaneError, OverlaneNode };
 
@@ -23,6 +24,10 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").Handler} Handler
  * @typedef {import("./records.js").GroupLive} GroupLive
  * @typedef {import("./records.js").JoinGroupOptions} JoinGroupOptions
+ * @typedef {import("./records.js").Lookup} Lookup
+ * @typedef {import("./records.js").TableEntry} TableEntry
+ * @typedef {import("./records.js").TableEvent} TableEvent
+ * @typedef {import("./records.js").TableListing} TableListing
  * @typedef {import("./records.js").Leftovers} Leftovers
  * @typedef {import("./records.js").ListenOptions} ListenOptions
  * @typedef {import("./records.js").Live} Live

@@ -7,6 +7,7 @@ import { liveOf } from "./live-tab.js";
 import { refuseUnknown } from "./options.js";
 import { joinStart } from "./posts.js";
 import { retryParked } from "./worker.js";
+import { requireTable, Table } from "./table.js";
 
 /** @import { WebNode } from "./bindings.js" */
 /** @import { Events } from "./events.js" */
@@ -383,6 +384,24 @@ export class OverlaneNode {
     const group = groups.find((group) => group.name === name || group.id === name) ?? (alike.length === 1 && alike[0]);
     if (group) return group;
     throw new OverlaneError("api/no_such_group", "usage", `this node has no group "${name}"; join it first`);
+  }
+
+  /**
+   * Finds a table of this node by its name or id. `joinGroup` joins one.
+   * @param {string} name
+   * @returns {Promise<Table<Group>>}
+   */
+  async table(name) {
+    const group = await this.group(name), node = this.#node;
+    requireTable(await group.info());
+    return new Table({
+      write: (keys, values = []) => call(() => this.#bodies.submit(values, (values) => (
+        node.writeTable(group.id, keys.map((key, index) => ({ key, value: values[index] })))
+      ))),
+      get: (key) => call(() => node.getKey(group.id, key)),
+      list: (prefix, after) => call(() => node.listKeys(group.id, { prefix, after })),
+      changes: (prefix, cursor, signal) => call(() => node.watchKeys(group.id, { prefix, cursor }, signal)),
+    }, group);
   }
 
   /** Returns the groups that this node has joined. */

@@ -304,10 +304,49 @@ export interface PresenceChange {
  */
 export interface Presence extends Listener<PresenceChange> {}
 
+export interface TableEntry {
+  key: string;
+  /** Absent only in a watch, where it means that the key was deleted. */
+  value?: Uint8Array | undefined;
+  /** The value, decoded as UTF-8. */
+  text(): string;
+  /** The DID of the account that wrote it, which the node has verified. */
+  author: string;
+  authorName?: string | undefined;
+  /** The Unix time by the author's clock. */
+  writtenMs: number;
+  /** Whether this node wrote it, and no host has confirmed it yet. */
+  unsent: boolean;
+}
+
+/** The result of a table's `get`. */
+export interface Lookup {
+  /** Undefined if the key has no value. */
+  entry: TableEntry | undefined;
+  /** Whether the node has synced with a host, and has not lost contact since. Otherwise a newer value may be missing. */
+  current: boolean;
+}
+
+/** The result of a table's `list`. */
+export interface TableListing {
+  entries: TableEntry[];
+  /** The entries of the whole table that this node cannot read. */
+  unreadable: number;
+  /** As in `Lookup`, and false if any entry is unreadable. */
+  current: boolean;
+}
+
+/** A marker follows the present values, and comes again whenever `current` changes. */
+export type TableEvent = ({ type: "put" | "delete" } & TableEntry) | { type: "marker"; current: boolean };
+
 export interface GroupInfo {
   id: string;
   name: string;
+  /** In an `owner_log`, only the owner posts. */
+  kind: "log" | "owner_log" | "table";
   owner: string;
+  /** The accounts that may write to a table besides its owner. */
+  writers: string[];
   members: string[];
   hosts: string[];
   /** False after the owner has removed this node. */

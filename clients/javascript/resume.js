@@ -19,7 +19,7 @@ import { Skipped } from "./live-tab.js";
 const BOUND = ["receive", "fetch"];
 
 /** `close` lets these finish. */
-const WRITES = ["send", "reply", "settle", "postGroup"];
+const WRITES = ["send", "reply", "settle", "postGroup", "writeTable"];
 
 /** Chromium, which has the `freeze` event, evicts a cached page instead of taking its lock. Workers are never cached. */
 export const losesLocks = () => "document" in globalThis && !("onfreeze" in document);

@@ -7,6 +7,7 @@ import { present } from "./reports.js";
 
 /** @import { GroupSource, Reading, StoredPost } from "../posts.js" */
 /** @import { Body, ConsumeOptions, Consumer } from "../records.js" */
+/** @import { StoredEntry, TableSource } from "../table.js" */
 /** @import { Api } from "./api.js" */
 /** @import { LiveMessages } from "./live.js" */
 /** @import { GroupInfo, GroupInviteOptions, Handler, Invitation, PostOptions, Retention, RetentionOptions, SubscriptionStatus } from "./records.js" */
@@ -27,6 +28,14 @@ const bodyOf = (hex) => (hex == null ? undefined : new Uint8Array(Buffer.from(he
  */
 const storedPost = ({ seq, id, author, author_published_name: name, written_ms: writtenMs, body: hex }) => (
   present({ seq, id, author, authorPublishedName: name, writtenMs, body: bodyOf(hex) })
+);
+
+/**
+ * @param {any} report
+ * @returns {StoredEntry}
+ */
+const storedEntry = ({ key, text, hex, author, author_name: authorName, written_ms: writtenMs, unsent = false }) => (
+  present({ key, value: text === undefined ? bodyOf(hex) : new TextEncoder().encode(text), author, authorName, writtenMs, unsent })
 );
 
 /** What all handles of one client share. */
@@ -88,6 +97,44 @@ export class Groups {
   }
 
   /**
+   * @param {string} table
+   * @returns {TableSource}
+   */
+  tableSource(table) {
+    /** @type {(action: string, fields: object, options?: object) => Promise<any>} */
+    const call = (action, fields, options) => this.api.call("POST", `/v1/tables/${action}`, { json: { table, ...fields }, ...options });
+    return {
+      write: (keys, values) => this.#bodies.submit(values ?? [], (bodies) => {
+        const entries = bodies.map((body, index) => ({ key: keys[index], hex: Buffer.from(body).toString("hex") }));
+        return this.#inTurn(table, () => (values ? call("put", { entries }) : call("delete", { keys })));
+      }),
+      get: async (key) => {
+        const { entry, current } = await call("get", { key });
+        return { entry: entry ? storedEntry(entry) : undefined, current };
+      },
+      list: async (prefix, after) => {
+        const { entries, next, unreadable, current } = await call("list", { prefix, after });
+        return { entries: entries.map(storedEntry), next: next ?? undefined, unreadable, current };
+      },
+      changes: async (prefix, cursor, signal) => {
+        const page = await this.persist(() => call("watch", { prefix, cursor }, { waitMs: READ_WAIT_MS, signal }), signal);
+        return { entries: page.entries.map(storedEntry), marker: page.marker ?? undefined, cursor: page.cursor };
+      },
+    };
+  }
+
+  /**
+   * Makes one call to a group at a time, since separate connections could overtake each other.
+   * @param {string} group
+   * @param {() => Promise<any>} call
+   */
+  #inTurn(group, call) {
+    const answered = Promise.resolve(this.#posting.get(group)).then(call);
+    this.#posting.set(group, answered.then(() => {}, () => {}));
+    return answered;
+  }
+
+  /**
    * @param {"unsent" | "refused"} list
    * @param {string} group
    * @returns {Promise<any[]>}
@@ -122,7 +169,6 @@ export class Groups {
   }
 
   /**
-   * Makes one call to a group at a time, since separate connections could overtake each other.
    * @param {string} group
    * @param {Body[]} bodies
    * @param {PostOptions} options
@@ -137,10 +183,9 @@ export class Groups {
         throw new OverlaneError("api/too_large", "rejected", message);
       }
       const json = { group, bodies: bodies.map((body) => Buffer.from(body).toString("hex")) };
-      const posted = Promise.resolve(this.#posting.get(group)).then(() => (
+      const posted = this.#inTurn(group, () => (
         this.api.call("POST", "/v1/groups/post", { json, key, waitMs: Math.max(0, deadline - performance.now()) })
       ));
-      this.#posting.set(group, posted.then(() => {}, () => {}));
       return (await posted).posts.map((/** @type {{ id: string }} */ post) => post.id);
     });
   }
@@ -182,8 +227,8 @@ export class Group extends GroupBase {
    * @returns {Promise<GroupInfo>}
    */
   async info() {
-    const { name, owner, members, hosts, member, posts, waiting, no_room: noRoom } = await this.#groups.find(this.id);
-    return { id: this.id, name, owner, members, hosts, member, posts, waiting, ...(noRoom && { noRoom }) };
+    const { name, kind, owner, writers, members, hosts, member, posts, waiting, no_room: noRoom } = await this.#groups.find(this.id);
+    return { id: this.id, name, kind, owner, writers, members, hosts, member, posts, waiting, ...(noRoom && { noRoom }) };
   }
 
   /**
@@ -192,9 +237,9 @@ export class Group extends GroupBase {
    * @param {GroupInviteOptions} [options]
    * @returns {Promise<string>}
    */
-  async invite(peer, { history, host = false, member = true, ...unknown } = {}) {
+  async invite(peer, { history, host = false, member = true, writer, ...unknown } = {}) {
     refuseUnknown("invite", unknown);
-    return (await this.#invite({ account: peer, member, host }, history)).ticket;
+    return (await this.#invite({ account: peer, member, host, writer }, history)).ticket;
   }
 
   /**

@@ -6,6 +6,7 @@ import { Session } from "./session.js";
 
 export { ErrorReply, Retry } from "../worker.js";
 export { Group, Subscription } from "./groups.js";
+export { Table } from "../table.js";
 export { RemoteObject, currentCall, released } from "./methods.js";
 export { Objects } from "./objects.js";
 export { OverlaneError, OverlaneNode };
@@ -18,6 +19,10 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("../records.js").Fault} Fault
  * @typedef {import("../records.js").GroupLive} GroupLive
  * @typedef {import("../records.js").JoinGroupOptions} JoinGroupOptions
+ * @typedef {import("../records.js").Lookup} Lookup
+ * @typedef {import("../records.js").TableEntry} TableEntry
+ * @typedef {import("../records.js").TableEvent} TableEvent
+ * @typedef {import("../records.js").TableListing} TableListing
  * @typedef {import("../records.js").ListenOptions} ListenOptions
  * @typedef {import("../records.js").Live} Live
  * @typedef {import("../records.js").LiveListener} LiveListener

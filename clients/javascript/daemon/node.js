@@ -6,6 +6,7 @@ import { BodyReader, decodeText } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
 import { keyOf, refuseUnknown } from "../options.js";
 import { joinStart } from "../posts.js";
+import { requireTable, Table } from "../table.js";
 import { retryParked } from "../worker.js";
 import { RECONNECT_MS, duration, hasCode, isGone, isUnanswered } from "./api.js";
 import { Bridge } from "./bridge.js";
@@ -546,15 +547,46 @@ export class OverlaneNode {
   /**
    * Creates a group that this node owns and hosts. With `existOk`, it may own one of this name already.
    * @param {string} name
-   * @param {{ existOk?: boolean }} [options]
+   * @param {{ existOk?: boolean, onlyOwnerPosts?: boolean }} [options] `onlyOwnerPosts` cannot be changed later.
    * @returns {Promise<Group>}
    */
-  async createGroup(name, { existOk, ...unknown } = {}) {
+  async createGroup(name, { existOk, onlyOwnerPosts, ...unknown } = {}) {
     refuseUnknown("createGroup", unknown);
-    return new Group(this.#groups, await this.#api.call("POST", "/v1/groups", { json: { name } }).catch(async (error) => {
-      const existing = existOk && hasCode(error, "group/name_taken") && await this.#groups.find(name);
-      return existing?.owned ? existing : Promise.reject(error);
+    return this.#create({ name, kind: onlyOwnerPosts ? "owner_log" : "log" }, existOk);
+  }
+
+  /**
+   * Creates a table that this node owns and hosts. Only the owner writes, and the `writers` once they are invited.
+   * @param {string} name
+   * @param {{ existOk?: boolean, writers?: string[] }} [options]
+   * @returns {Promise<Table<Group>>}
+   */
+  async createTable(name, { existOk, writers, ...unknown } = {}) {
+    refuseUnknown("createTable", unknown);
+    const group = await this.#create({ name, kind: "table", writers }, existOk);
+    return new Table(this.#groups.tableSource(group.id), group);
+  }
+
+  /**
+   * @param {{ name: string, kind: string, writers?: string[] | undefined }} json
+   * @param {boolean | undefined} existOk
+   */
+  async #create(json, existOk) {
+    return new Group(this.#groups, await this.#api.call("POST", "/v1/groups", { json }).catch(async (error) => {
+      const existing = existOk && hasCode(error, "group/name_taken") && await this.#groups.find(json.name);
+      return existing?.owned && existing.kind === json.kind ? existing : Promise.reject(error);
     }));
+  }
+
+  /**
+   * Finds a table of this node by its name or id. `joinGroup` joins one.
+   * @param {string} name
+   * @returns {Promise<Table<Group>>}
+   */
+  async table(name) {
+    const report = await this.#groups.find(name);
+    requireTable(report);
+    return new Table(this.#groups.tableSource(report.group), new Group(this.#groups, report));
   }
 
   /**

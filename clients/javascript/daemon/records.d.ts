@@ -88,6 +88,8 @@ export interface GroupInviteOptions {
   host?: boolean | undefined;
   /** False makes it only a host, which cannot read the posts. */
   member?: boolean | undefined;
+  /** Let a member of a table write to it. */
+  writer?: boolean | undefined;
 }
 
 /** The result of `inviteTag` and `inviteAll`. */

@@ -35,7 +35,7 @@ import { decodeError, LIVE_WAIT_MS, mapErrors, Port, TICK_MS, VERSION } from "./
 /** These may wait without end, so `close` ends them. Each takes a signal at this index. */
 const WAITING = new Map(Object.entries({
   receive: 1, ask: 2, sendStatus: 2, receipt: 1, join: 1, connect: 1, joinGroup: 2, readGroup: 2, readAfter: 2, fetch: 1, nextPart: 1,
-  ready: 0, reachLive: 2, reachGroup: 2, receiveLive: 1,
+  ready: 0, reachLive: 2, reachGroup: 2, receiveLive: 1, watchKeys: 2,
 }));
 
 /** These belong to one session, and are not repeated. */

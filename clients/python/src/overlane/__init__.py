@@ -1,6 +1,6 @@
 """A client of the Overlane daemon: `Node` blocks, and `AsyncNode` has the same methods for asyncio."""
 
-from ._blocking import Consumer, Group, GroupLive, Live, LiveListener, Node, Presence, Subscription
+from ._blocking import Consumer, Group, GroupLive, Live, LiveListener, Node, Presence, Subscription, Table
 from ._consumer import AsyncConsumer, ErrorReply, Park, Retry
 from ._files import Fetched, Share, ShareStatus
 from ._groups import (
@@ -40,6 +40,7 @@ from ._records import (
     Tally,
 )
 from ._rooms import AsyncGroupLive, AsyncPresence, PresenceChange
+from ._tables import AsyncTable, Entry, Listing, Lookup, Marker
 
 __all__ = [
     "AsyncConsumer",
@@ -53,11 +54,13 @@ __all__ = [
     "AsyncPresence",
     "AsyncRemote",
     "AsyncSubscription",
+    "AsyncTable",
     "Batch",
     "Body",
     "Call",
     "Consumer",
     "Contact",
+    "Entry",
     "ErrorReply",
     "Fault",
     "Fetched",
@@ -66,9 +69,12 @@ __all__ = [
     "GroupLive",
     "Invitation",
     "JoinStart",
+    "Listing",
     "Live",
     "LiveListener",
     "LiveMessage",
+    "Lookup",
+    "Marker",
     "Member",
     "Message",
     "Method",
@@ -97,6 +103,7 @@ __all__ = [
     "Start",
     "Subscription",
     "SubscriptionStatus",
+    "Table",
     "Tally",
     "TimeLimitExceeded",
     "UnsentPost",

@@ -4,7 +4,7 @@ import asyncio
 import functools
 import inspect
 import os
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVar, Unpack
 
@@ -19,11 +19,12 @@ from ._objects import Objects
 from ._records import OverlaneError
 from ._rooms import AsyncGroupLive, AsyncPresence, PresenceChange
 from ._session import NodeOptions
+from ._tables import AsyncTable, Entry, Marker
 from ._threads import outside_loop, require_threads, run_on_thread
 
 P = ParamSpec("P")
 T = TypeVar("T")
-Handle: TypeAlias = "Group | Subscription | Live | GroupLive | LiveListener | Presence"
+Handle: TypeAlias = "Group | Table | Subscription | Live | GroupLive | LiveListener | Presence"
 
 
 def _blocking(
@@ -151,9 +152,18 @@ class Node:
         """Sends and receives messages that are never stored, such as readings and cursors."""
         return Live(self, self._node.live(namespace))
 
-    def create_group(self, name: str, *, exist_ok: bool = False) -> "Group":
+    def create_group(self, name: str, *, exist_ok: bool = False, only_owner_posts: bool = False) -> "Group":
         """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already."""
-        return Group(self, self._run(self._node.create_group(name, exist_ok=exist_ok)))
+        creating = self._node.create_group(name, exist_ok=exist_ok, only_owner_posts=only_owner_posts)
+        return Group(self, self._run(creating))
+
+    def create_table(self, name: str, *, exist_ok: bool = False, writers: Iterable[str] = ()) -> "Table":
+        """Like `create_group`, for a table. Only the owner writes, and the `writers` once they are invited."""
+        return Table(self, self._run(self._node.create_table(name, exist_ok=exist_ok, writers=writers)))
+
+    def table(self, name: str) -> "Table":
+        """Finds a table of this node by its name or id. `join_group` joins one."""
+        return Table(self, self._run(self._node.table(name)))
 
     def join_group(
         self,
@@ -263,6 +273,27 @@ class Group:
     retry = _blocking_handle(AsyncGroup.retry)
     discard = _blocking_handle(AsyncGroup.discard)
     leave = _blocking_handle(AsyncGroup.leave)
+
+
+class Table:
+    """A `Node`'s handle of a table. It has every field and method of `AsyncTable`."""
+
+    def __init__(self, node: Node, table: AsyncTable) -> None:
+        self._node, self._handle, self.id, self.name = node, table, table.id, table.name
+        self.group = Group(node, table.group)
+
+    def watch(self, prefix: str = "") -> Iterator[Entry | Marker]:
+        """Yields the values of the keys that start with `prefix`, a `Marker`, and then their changes."""
+        cursor = None
+        while True:
+            events, cursor = self._node._run(self._handle._changes(prefix, cursor))
+            yield from events
+
+    put = _blocking_handle(AsyncTable.put)
+    put_batch = _blocking_handle(AsyncTable.put_batch)
+    delete = _blocking_handle(AsyncTable.delete)
+    get = _blocking_handle(AsyncTable.get)
+    list = _blocking_handle(AsyncTable.list)
 
 
 class Subscription:

@@ -35,7 +35,11 @@ class GroupInfo:
 
     id: str
     name: str
+    kind: Literal["log", "owner_log", "table"]
+    """In an `owner_log`, only the owner posts."""
     owner: str
+    writers: list[str]
+    """The accounts that may write to a table besides its owner."""
     members: list[str]
     hosts: list[str]
     member: bool
@@ -241,13 +245,16 @@ class AsyncGroup:
         here = (await self._node._api.call("GET", "/v1/groups/who", query, wait=REACH_SECONDS))["here"]
         return None if here is None else [present["member"] for present in here]
 
-    async def invite(self, peer: str, *, history: bool = False, host: bool = False, member: bool = True) -> str:
+    async def invite(
+        self, peer: str, *, history: bool = False, host: bool = False, member: bool = True, writer: bool = False
+    ) -> str:
         """Adds an account to a group that this node owns, and returns a ticket for `join_group`.
 
         It can read the earlier posts only with `history`. A `host` stores and serves the log, and cannot read it unless
-        it is a `member` too. The ticket is no secret.
+        it is a `member` too. A member of a table can write only as a `writer`. The ticket is no secret.
         """
-        return str((await self._invite({"account": peer, "member": member, "host": host}, history))["ticket"])
+        roles = {"member": member, "host": host, "writer": writer}
+        return str((await self._invite({"account": peer, **roles}, history))["ticket"])
 
     async def invite_tag(self, tag: str, *, history: bool = False) -> Invitation:
         """Like `invite`, for the contacts that have `tag` now."""

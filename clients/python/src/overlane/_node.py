@@ -37,6 +37,7 @@ from ._records import (
 )
 from ._sends import Send
 from ._session import NodeOptions, Session
+from ._tables import AsyncTable
 
 # The daemon's own error for a request says more, so it gets this long to arrive.
 REQUEST_GRACE_SECONDS = 1
@@ -441,14 +442,29 @@ class AsyncNode:
             raise OverlaneError(failure["error"], failure["fault"], failure["message"])
         return str(report["did"])
 
-    async def create_group(self, name: str, *, exist_ok: bool = False) -> AsyncGroup:
+    async def create_group(self, name: str, *, exist_ok: bool = False, only_owner_posts: bool = False) -> AsyncGroup:
         """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already."""
+        return AsyncGroup(self, await self._create(name, "owner_log" if only_owner_posts else "log", [], exist_ok))
+
+    async def create_table(self, name: str, *, exist_ok: bool = False, writers: Iterable[str] = ()) -> AsyncTable:
+        """Like `create_group`, for a table. Only the owner writes, and the `writers` once they are invited."""
+        if isinstance(writers, str):
+            raise TypeError("writers is a list of peers")
+        return AsyncTable(self, await self._create(name, "table", list(writers), exist_ok))
+
+    async def _create(self, name: str, kind: str, writers: list[str], exist_ok: bool) -> Any:
         try:
-            return AsyncGroup(self, await self._api.call("POST", "/v1/groups", None, {"name": name}))
+            return await self._api.call("POST", "/v1/groups", None, {"name": name, "kind": kind, "writers": writers})
         except OverlaneError as error:
-            if exist_ok and error.code == "group/name_taken" and (report := await find_group(self, name))["owned"]:
-                return AsyncGroup(self, report)
+            if exist_ok and error.code == "group/name_taken":
+                report = await find_group(self, name)
+                if report["owned"] and report["kind"] == kind:
+                    return report
             raise
+
+    async def table(self, name: str) -> AsyncTable:
+        """Finds a table of this node by its name or id. `join_group` joins one."""
+        return AsyncTable(self, await find_group(self, name))
 
     async def join_group(
         self,

@@ -10,6 +10,7 @@ mod fetch;
 mod groups;
 mod live;
 mod open;
+mod tables;
 mod values;
 
 use futures_util::future::LocalBoxFuture;

@@ -11,7 +11,7 @@ use overlane_delivery::{
     Depth, Headers, MessageId, PART_BYTES, QueuedMessage, Response, SendStatus,
 };
 use overlane_peer::groups::{
-    CursorPage, GroupView, Page, PostView, RefusedPost, Reply, UnsentPost,
+    CursorPage, GroupKind, GroupView, Page, PostView, RefusedPost, Reply, UnsentPost,
 };
 use overlane_peer::live::{LiveCounts, LiveMessage, PresenceChange};
 use wasm_bindgen::prelude::*;
@@ -363,7 +363,13 @@ fn group(view: GroupView) -> JsValue {
     object! {
         "id": text(view.group),
         "name": view.name,
+        "kind": match view.kind {
+            GroupKind::Log => "log",
+            GroupKind::OwnerLog => "owner_log",
+            GroupKind::Table => "table",
+        },
         "owner": text(view.owner),
+        "writers": list(view.writers, text),
         "members": list(view.members, text),
         "hosts": list(view.hosts, text),
         "member": view.member,

@@ -63,7 +63,7 @@ impl Node {
         self.submit_to_groups(id, input).await
     }
 
-    async fn submit_to_groups(&self, id: AskId, input: Input) -> Result<Reply> {
+    pub(super) async fn submit_to_groups(&self, id: AskId, input: Input) -> Result<Reply> {
         let answer = self.ask(move |driver, reply| {
             driver.group_asks.insert(id, reply);
             driver.stores.push(input);
@@ -200,7 +200,7 @@ impl Node {
     }
 
     /// Call it before a read, so that no change after that read is missed.
-    fn next_change(&self, group: GroupId) -> oneshot::Receiver<()> {
+    pub(super) fn next_change(&self, group: GroupId) -> oneshot::Receiver<()> {
         self.shared.ask(move |driver, reply| {
             driver
                 .group_readers

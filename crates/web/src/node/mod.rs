@@ -17,6 +17,7 @@ mod names;
 mod open;
 mod peers;
 mod references;
+mod tables;
 mod transfer;
 mod writers;
 

@@ -62,7 +62,7 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
         }
         // The first posts have yet to arrive, so their count would mislead a person.
         if output.is_terminal() && !output.verbose {
-            text.append(super::how_to_use(&joined.name, output));
+            text.append(super::how_to_use(joined, output));
         } else {
             text.append(super::fields(joined));
         }
