@@ -23,6 +23,20 @@ pub enum Ask {
         /// Further hosts.
         hosts: Vec<Did>,
     },
+    /// Like [`Create`](Self::Create), for a group of any kind.
+    CreateWith {
+        /// Its name.
+        name: String,
+        /// Its kind, further hosts and writers.
+        options: super::GroupOptions,
+    },
+    /// Put or delete keys of a table, or none of them if one is invalid. Of two writes to a key, the later counts.
+    Write {
+        /// The table.
+        table: GroupId,
+        /// Up to [`POSTS_PER_ASK`](super::POSTS_PER_ASK) writes.
+        writes: Vec<super::TableWrite>,
+    },
     /// Add an account to the roster, and return a ticket for it.
     Invite {
         /// The group.

@@ -34,6 +34,10 @@ impl Groups {
                 };
                 Reply::Group(Box::new(self.create(name, options, now)?))
             }
+            Ask::CreateWith { name, options } => {
+                Reply::Group(Box::new(self.create(name, options, now)?))
+            }
+            Ask::Write { table, writes } => Reply::Posted(self.write_entries(table, writes, now)?),
             Ask::Invite {
                 group,
                 account,
@@ -101,7 +105,7 @@ impl Groups {
         }))
     }
 
-    pub(super) fn create(
+    fn create(
         &mut self,
         name: String,
         options: GroupOptions,

@@ -1,4 +1,4 @@
-//! The owner's side of a group's kind and writers: creation, and the terms of each next roster.
+//! The owner's side of a group's kind and writers: the options at its creation, and the terms of each next roster.
 //!
 //! Invariant: an account that has been a writer stays listed, so that every node can check the author of any entry.
 
@@ -7,7 +7,6 @@ use overlane_core::group::{GroupError, GroupKind, Roster, Terms};
 
 use super::history::{History, Role};
 use super::state::Group;
-use super::{AskId, Effect, Groups, Now, Reply};
 
 /// How a group is created.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -41,18 +40,6 @@ impl GroupOptions {
     pub fn writer(mut self, account: Did) -> Self {
         self.writers.push(account);
         self
-    }
-}
-
-impl Groups {
-    /// Like [`Ask::Create`](super::Ask::Create), for a group of any kind.
-    pub fn create_with(&mut self, id: AskId, name: String, options: GroupOptions, now: Now) {
-        self.note(now);
-        let view = self
-            .check_open()
-            .and_then(|()| self.create(name, options, now));
-        let reply = view.map(|view| Reply::Group(Box::new(view)));
-        self.held.push(Effect::Answer(id, reply));
     }
 }
 

@@ -102,14 +102,8 @@ impl Node {
         options: GroupOptions,
     ) -> Result<Group, GroupsError> {
         let name = name.to_owned();
-        let create = self
-            .parts()
-            .groups
-            .command(move |groups, id, now| groups.create_with(id, name, options, now));
-        match create.await? {
-            Reply::Group(view) => Ok(self.group(view.group)),
-            _ => Err(GroupsError::Closed),
-        }
+        let view = self.group_view(Ask::CreateWith { name, options }).await?;
+        Ok(self.group(view.group))
     }
 
     /// Joins a group as a member, a host or both, as its roster specifies. Unless a host is linked,

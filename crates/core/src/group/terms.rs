@@ -10,7 +10,7 @@ pub const TABLE_WRITERS_MAX: usize = GROUP_MEMBERS_MAX;
 numbered! {
     /// What a group stores, and who writes to it. It is fixed at the group's creation.
     #[derive(Default)]
-    #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+    #[cfg_attr(feature = "inspect", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
     pub enum GroupKind: u8 else "group kind" {
         /// A log to which every member posts.
         #[default]

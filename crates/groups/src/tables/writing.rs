@@ -8,24 +8,13 @@ use overlane_logs::LogId;
 use super::{EntryBody, FIRST_EPOCH, TABLE_VALUE_MAX_BYTES, TableError, check_key};
 use crate::signatures::Draft;
 use crate::state::Group;
-use crate::{AskId, Effect, Groups, GroupsError, Now, POSTS_PER_ASK, Posted, Reply};
+use crate::{Groups, GroupsError, Now, POSTS_PER_ASK, Posted};
 
 /// A key with its new value, or with `None` to delete it.
 pub type TableWrite = (String, Option<Vec<u8>>);
 
 impl Groups {
-    /// Writes up to [`POSTS_PER_ASK`] keys, or none of them if one is invalid. Of two writes to a key, the later counts.
-    /// The reply is [`Reply::Posted`], and comes as [`Effect::Answer`] once they are durable here.
-    pub fn write_table(&mut self, id: AskId, table: GroupId, writes: Vec<TableWrite>, now: Now) {
-        self.note(now);
-        let written = self
-            .check_open()
-            .and_then(|()| self.write_entries(table, writes, now));
-        self.held
-            .push(Effect::Answer(id, written.map(Reply::Posted)));
-    }
-
-    fn write_entries(
+    pub(crate) fn write_entries(
         &mut self,
         table: GroupId,
         writes: Vec<TableWrite>,

@@ -12,7 +12,7 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use overlane_core::Did;
 use overlane_core::group::GroupError;
 use overlane_peer::Now;
-use overlane_peer::groups::Groups;
+use overlane_peer::groups::{Ask, Groups};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -162,10 +162,10 @@ impl Table {
     /// [`TABLE_KEY_MAX_BYTES`](super::TABLE_KEY_MAX_BYTES) or [`TABLE_VALUE_MAX_BYTES`](super::TABLE_VALUE_MAX_BYTES).
     pub async fn write(&self, writes: Vec<TableWrite>) -> Result<(), GroupsError> {
         let table = self.group.id;
-        let groups = &self.group.node.parts().groups;
-        let written =
-            groups.command(move |groups, id, now| groups.write_table(id, table, writes, now));
-        written.await.map(drop)
+        self.group
+            .asked(Ask::Write { table, writes })
+            .await
+            .map(drop)
     }
 
     /// Reads one key. Like every read, the first after a start or an outage waits up to 5 seconds for a sync.

@@ -81,6 +81,7 @@ const CALLS: &[&str] = &[
     "leave",
     "presence",
     "live to group",
+    "write to table",
 ];
 
 /// Whether lives make a public call.
@@ -151,7 +152,8 @@ pub(super) const fn of_request(request: &Request) -> Use {
 
 pub(super) const fn of_ask(ask: &Ask) -> Use {
     match ask {
-        Ask::Create { .. } => Use::Drawn("create group"),
+        Ask::Create { .. } | Ask::CreateWith { .. } => Use::Drawn("create group"),
+        Ask::Write { .. } => Use::Drawn("write to table"),
         Ask::Invite { .. } => Use::Drawn("invite"),
         Ask::Remove { .. } => Use::Drawn("remove"),
         Ask::Join { .. } => Use::Drawn("join"),

@@ -1,7 +1,7 @@
 //! Tables.
 
 use js_sys::Promise;
-use overlane_peer::groups::{TableCursor, TableEntry, TableWrite};
+use overlane_peer::groups::{Ask, TableCursor, TableEntry, TableWrite};
 use wasm_bindgen::prelude::*;
 
 use super::args::Arg;
@@ -46,9 +46,9 @@ impl WebNode {
         self.promise(
             (args(), JsValue::UNDEFINED),
             async |node, (table, writes)| {
-                node.write_table(table, writes)
+                node.ask_groups(Ask::Write { table, writes })
                     .await
-                    .map(|()| JsValue::UNDEFINED)
+                    .map(|_| JsValue::UNDEFINED)
             },
         )
     }

@@ -63,7 +63,7 @@ impl Node {
         self.submit_to_groups(id, input).await
     }
 
-    pub(super) async fn submit_to_groups(&self, id: AskId, input: Input) -> Result<Reply> {
+    async fn submit_to_groups(&self, id: AskId, input: Input) -> Result<Reply> {
         let answer = self.ask(move |driver, reply| {
             driver.group_asks.insert(id, reply);
             driver.stores.push(input);

@@ -2,21 +2,13 @@
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
-use overlane_peer::groups::{AskId, Lookup, TableChanges, TableCursor, TablePage, TableWrite};
+use overlane_peer::groups::{Lookup, TableChanges, TableCursor, TablePage};
 
 use super::Node;
 use crate::error::Result;
-use crate::stores::{Input, POSTS_PER_STEP};
+use crate::stores::POSTS_PER_STEP;
 
 impl Node {
-    pub(crate) async fn write_table(&self, table: GroupId, writes: Vec<TableWrite>) -> Result {
-        let id = AskId(self.shared.next_id());
-        let input = Input::Groups(Box::new(move |groups, now| {
-            groups.write_table(id, table, writes, now)
-        }));
-        self.submit_to_groups(id, input).await.map(drop)
-    }
-
     /// Whether this node shows an account's entries.
     fn accepts_author(&self) -> impl Fn(Did) -> bool + use<> {
         let gate = self.gate().clone();

@@ -43,9 +43,13 @@ impl Net {
     fn found(&mut self, kind: GroupKind, members: &[usize], writers: &[usize]) -> GroupId {
         let mut options = GroupOptions::default().kind(kind);
         options.writers = Vec::from_iter(writers.iter().map(|&node| self.nodes[node].did));
-        let made = self.command(0, |groups, id, now| {
-            groups.create_with(id, "prices".into(), options, now)
-        });
+        let made = self.asked(
+            0,
+            Ask::CreateWith {
+                name: "prices".into(),
+                options,
+            },
+        );
         let Ok(Reply::Group(view)) = made else {
             panic!("{made:?}")
         };
@@ -101,9 +105,7 @@ impl Net {
                 .iter()
                 .map(|&(key, value)| (key.to_owned(), value.map(Vec::from))),
         );
-        let written = self.command(node, |groups, id, now| {
-            groups.write_table(id, table, writes, now)
-        });
+        let written = self.asked(node, Ask::Write { table, writes });
         written.map(drop).map_err(|error| error.code())
     }
 
