@@ -50,9 +50,10 @@ fn is_message_id(segment: &str) -> bool {
 }
 
 fn with_namespace(uri: &Uri, namespace: &str) -> Result<Uri, ApiError> {
-    let (path, query) = (uri.path(), uri.query().unwrap_or_default());
-    let mut names = query.split('&').filter_map(|it| it.split('=').next());
-    if names.any(|it| it == "namespace") {
+    let path = uri.path();
+    let query = uri.query().unwrap_or_default();
+    let mut names = query.split('&').filter_map(|pair| pair.split('=').next());
+    if names.any(|name| name == "namespace") {
         return Ok(uri.clone());
     }
     let namespace = utf8_percent_encode(namespace, NON_ALPHANUMERIC);
@@ -106,14 +107,17 @@ impl Confiner {
         }
         let declared = self.daemon.node.apps().list().await?;
         let mut states = self.states.lock();
-        states.retain(|name, (old, _)| match *name == grant.app {
-            true => **old == **grant,
-            false => declared.iter().any(|it| it.app.name == *name),
+        states.retain(|name, (old, _)| {
+            if *name == grant.app {
+                **old == **grant
+            } else {
+                declared.iter().any(|entry| entry.app.name == *name)
+            }
         });
-        let (_, state) = states
+        let entry = states
             .entry(grant.app.clone())
             .or_insert_with(|| (Arc::clone(grant), Arc::new(self.daemon.with_node(node))));
-        Ok(Arc::clone(state))
+        Ok(Arc::clone(&entry.1))
     }
 
     pub(super) async fn serve(

@@ -77,8 +77,10 @@ impl Encode for Keyed {
 
 impl<'a> Decode<'a> for Keyed {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let (at, fields) = (reader.at(), reader.array()?);
-        let (id, hash) = (reader.value()?, reader.value()?);
+        let at = reader.at();
+        let fields = reader.array()?;
+        let id = reader.value()?;
+        let hash = reader.value()?;
         let renewal = match fields {
             2 => None,
             3 => Some(reader.value()?),

@@ -103,8 +103,10 @@ impl Encode for Page {
 
 impl<'a> Decode<'a> for Page {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let (at, fields) = (reader.at(), reader.array()?);
-        let (accepted, expires) = (u64::decode(reader)?, u64::decode(reader)?);
+        let at = reader.at();
+        let fields = reader.array()?;
+        let accepted = u64::decode(reader)?;
+        let expires = u64::decode(reader)?;
         let alone = bool::decode(reader)?;
         let (records, shared) = match fields {
             4 | 6 => (reader.value()?, None),

@@ -173,7 +173,8 @@ impl Settings {
     pub fn all(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|spec| Setting {
             name: spec.name,
-            value: values::shown(&self.config, spec).map(|it| it.to_string().trim().to_owned()),
+            value: values::shown(&self.config, spec)
+                .map(|value| value.to_string().trim().to_owned()),
             origin: self.origin(spec.key),
         })
     }

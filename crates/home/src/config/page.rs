@@ -8,7 +8,8 @@ use super::{Config, Profile, values};
 impl KeySpec {
     /// Whether the key's default depends on the profile.
     pub fn is_of_profile(&self) -> bool {
-        let of = |profile| values::written(&Config::of(profile), self).map(|it| it.to_string());
+        let of =
+            |profile| values::written(&Config::of(profile), self).map(|value| value.to_string());
         self.key != Key::Profile && of(Profile::Home) != of(Profile::Server)
     }
 

@@ -50,9 +50,10 @@ async fn collect(client: &Client, wait: Duration) -> Result<InboxReport, ClientE
     while started.elapsed() < wait && report.has_store && report.failed.is_none() {
         tokio::time::sleep(POLL_INTERVAL).await;
         let before = std::mem::replace(&mut report, client.send(op::INBOX).await?);
-        let answered = match report.holders.is_empty() {
-            true => is_alone(&client.send(op::STATUS).await?),
-            false => report.holders.iter().all(|holder| holder.drained),
+        let answered = if report.holders.is_empty() {
+            is_alone(&client.send(op::STATUS).await?)
+        } else {
+            report.holders.iter().all(|holder| holder.drained)
         };
         let stored = report.fetched == 0 && report.waiting == before.waiting;
         let stuck = is_full(&report) && report == before;

@@ -107,7 +107,7 @@ fn put_json_first(value: &mut Value) {
 /// Adds what the derived schemas cannot express.
 fn complete(mut document: Document) -> Document {
     let components = document.components.iter_mut();
-    for (name, schema) in components.flat_map(|it| &mut it.schemas) {
+    for (name, schema) in components.flat_map(|components| &mut components.schemas) {
         each_open_object(schema, add_string_fields);
         match schema {
             RefOr::T(Schema::Object(request)) if name.ends_with("Request") => {
@@ -136,7 +136,7 @@ fn name_variants(schemas: &mut BTreeMap<String, RefOr<Schema>>) {
             };
             let mut name = union.clone();
             for mut word in tag.split('_').map(str::chars) {
-                name.extend(word.next().map(|it| it.to_ascii_uppercase()));
+                name.extend(word.next().map(|first| first.to_ascii_uppercase()));
                 name.extend(word);
             }
             let reference = RefOr::Ref(Ref::from_schema_name(name.clone()));
@@ -205,7 +205,7 @@ fn add_string_fields(object: &mut Object) {
         if object
             .properties
             .get(*name)
-            .is_some_and(|it| has_type(it, &Type::Integer))
+            .is_some_and(|field| has_type(field, &Type::Integer))
         {
             let text = format!("`{name}` as a string, because the number can exceed 2^53.");
             let string = string().description(Some(text));
@@ -224,7 +224,7 @@ fn add_name_fields(object: &mut Object) {
                 let text = format!("The contact name for `{field}`, if that is a contact's DID.");
                 ("name", string(), text)
             }
-            Some(RefOr::T(Schema::Array(list))) if matches!(&list.items, ArrayItems::RefOrSchema(it) if has_type(it, &Type::String)) =>
+            Some(RefOr::T(Schema::Array(list))) if matches!(&list.items, ArrayItems::RefOrSchema(item) if has_type(item, &Type::String)) =>
             {
                 let map = ObjectBuilder::new().additional_properties(Some(string()));
                 (

@@ -179,17 +179,21 @@ pub(crate) fn report_lines(
     );
     let mut text = Text::new(format_args!("{}; {recovery}", verdict(report, took)));
     for violation in report.first.iter().take(VIOLATIONS_SHOWN) {
-        let (at_ms, invariant, words) = (violation.at_ms, violation.law, &violation.words);
         text.field(
             "violated",
-            format_args!("\"{invariant}\" at {at_ms} ms: {words}"),
+            format_args!(
+                "\"{}\" at {} ms: {}",
+                violation.law, violation.at_ms, violation.words
+            ),
         );
     }
     if report.violations > 0 {
         text.field("reproduce", command);
     }
     if args.seeds <= 1 {
-        let (mail, groups, references) = (&counts.mail, &counts.groups, &counts.references);
+        let mail = &counts.mail;
+        let groups = &counts.groups;
+        let references = &counts.references;
         text.field(
             "messages",
             format_args!(
