@@ -9,14 +9,14 @@
 //! Invariant (bounded cost): if the batch fails, each signature gets one single check. Invalid signatures therefore
 //! add only the failed batch to the cost of the valid ones.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
 use std::ops::Range;
 
 use ed25519_zebra::VerificationKey;
 use zeroize::Zeroizing;
 
-use super::run::{Hash, RunSignature, SignedRoot, VerifiedRoots};
+use super::run::{Hash, RunSignature, SignedRoot, SignerCache};
 use super::{Claim, Delegation, Domain, Signature, Strict, Verifier};
 use crate::seal::Seed;
 use crate::wire::bounds::RUN_DEPTH_MAX;
@@ -58,6 +58,8 @@ impl fmt::Debug for BatchSecret {
 #[derive(Default)]
 pub(crate) struct Batch {
     claims: RefCell<Vec<Claim>>,
+    /// The cache of the first claim's delegation.
+    first_signer: OnceCell<SignerCache>,
     /// The index of the claim behind each assumption. The statements of a run share one.
     assumptions: RefCell<Vec<usize>>,
     roots: RefCell<Vec<AssumedRoot>>,
@@ -70,7 +72,7 @@ struct AssumedRoot {
     key: [u8; 32],
     claim: usize,
     /// It learns the root once the claim has passed.
-    cache: VerifiedRoots,
+    cache: SignerCache,
 }
 
 #[derive(Clone, Copy)]
@@ -102,10 +104,15 @@ impl Batch {
     /// Checks the collected signatures.
     pub(crate) fn verify(self, secret: &BatchSecret) -> Verdicts {
         let claims = self.claims.into_inner();
-        // A batch of one is slower than a single check.
-        let has_passed =
-            claims.len() > 1 && Claim::are_all_valid(&claims, secret.seed_for(&claims));
-        let verdicts = Vec::from_iter(claims.iter().map(|claim| has_passed || claim.is_valid()));
+        let verdicts = match (&claims[..], self.first_signer.get()) {
+            ([], _) => Vec::new(),
+            // A batch of one is slower than a single check.
+            ([claim], Some(signer)) => vec![signer.is_valid(claim)],
+            _ if Claim::are_all_valid(&claims, secret.seed_for(&claims)) => {
+                vec![true; claims.len()]
+            }
+            _ => claims.iter().map(Claim::is_valid).collect(),
+        };
         let is_valid = |claim: usize| verdicts.get(claim) == Some(&true);
         for root in self.roots.into_inner() {
             if is_valid(root.claim) {
@@ -116,10 +123,11 @@ impl Batch {
         Verdicts(assumptions.into_iter().map(is_valid).collect())
     }
 
-    /// Adds a claim, and returns its index.
-    fn push(&self, claim: Claim) -> usize {
+    /// Adds the claim that the delegatee has signed `transcript`, and returns its index.
+    fn push(&self, delegation: &Delegation, transcript: Hash, signature: Signature) -> usize {
+        self.first_signer.get_or_init(|| delegation.cache.share());
         let mut claims = self.claims.borrow_mut();
-        claims.push(claim);
+        claims.push(delegation.delegatee().claim(transcript, signature));
         claims.len() - 1
     }
 
@@ -131,12 +139,12 @@ impl Batch {
         if let Some(root) = roots.iter().rfind(is_same) {
             return root.claim;
         }
-        let claim = self.push(key.claim(signed.transcript(), signed.signature));
+        let claim = self.push(delegation, signed.transcript(), signed.signature);
         roots.push(AssumedRoot {
             signed,
             key: *key.as_bytes(),
             claim,
-            cache: delegation.roots.share(),
+            cache: delegation.cache.share(),
         });
         claim
     }
@@ -157,7 +165,7 @@ impl Verifier for Assuming<'_> {
         signature: &Signature,
     ) -> bool {
         let Self(batch) = self;
-        let claim = batch.push(delegation.delegatee().claim(*statement, *signature));
+        let claim = batch.push(delegation, *statement, *signature);
         batch.assumptions.borrow_mut().push(claim);
         true
     }
@@ -179,7 +187,7 @@ impl Verifier for Assuming<'_> {
     fn verify_run(&self, delegation: &Delegation, statement: &Hash, run: &RunSignature) -> bool {
         let Self(batch) = self;
         let signed = run.signed_root(self, statement);
-        if !delegation.roots.contains(&signed) {
+        if !delegation.cache.contains(&signed) {
             let claim = batch.claim_root(delegation, signed);
             batch.assumptions.borrow_mut().push(claim);
         }
@@ -219,6 +227,21 @@ mod tests {
             seed(0, 0, 0, 1),
         ];
         assert!(!others.contains(&seed(0, 0, 0, 0)));
+    }
+
+    #[test]
+    fn law_a_lone_claim_is_valid_only_for_its_signer_and_statement() {
+        let signers = [signer(1), signer(2)];
+        let signature = signers[0].sign(&[0; 32]);
+        let verdict = |signer: usize, statement: u8| {
+            let batch = Batch::default();
+            let delegation = signers[signer].delegation();
+            let assumed =
+                batch.assume(|batch| batch.verify_single(delegation, &[statement; 32], &signature));
+            batch.verify(signers[0].batch_secret()).confirm(assumed)
+        };
+        let verdicts = [verdict(0, 0), verdict(1, 0), verdict(0, 1), verdict(0, 0)];
+        assert_eq!(verdicts, [Some(true), None, None, Some(true)]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::account::{ACCOUNT_SIGNATURE_MAX_BYTES, Account, AccountKey, KeyError};
 use super::delegatee::{Delegatee, DelegateeKey, Signature};
 use super::life::{Life, LifeError};
-use super::run::VerifiedRoots;
+use super::run::SignerCache;
 use super::{
     Checked, Domain, Strict, Verified, Verifier, VerifyContext, recent, sealed, transcript,
 };
@@ -72,7 +72,7 @@ pub struct Delegation {
     encoded: Box<[u8]>,
     digest: DelegationDigest,
     did: Did,
-    pub(super) roots: VerifiedRoots,
+    pub(super) cache: SignerCache,
 }
 
 record! {
@@ -136,7 +136,7 @@ impl Delegation {
             account_signature,
             encoded: writer.as_bytes().into(),
             digest: DelegationDigest::of(writer.as_bytes()),
-            roots: VerifiedRoots::default(),
+            cache: SignerCache::default(),
         }
     }
 

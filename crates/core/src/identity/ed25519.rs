@@ -7,7 +7,12 @@
 use std::sync::LazyLock;
 
 use curve25519_dalek::constants::EIGHT_TORSION;
+use curve25519_dalek::edwards::CompressedEdwardsY;
+use curve25519_dalek::scalar::HalfWidthScalar;
+use curve25519_dalek::traits::IsIdentity;
+use curve25519_dalek::{EdwardsPoint, Scalar};
 use ed25519_zebra::{VerificationKey, batch};
+use sha2::{Digest, Sha512};
 
 use super::run::RunSignature;
 use super::{Delegation, Signature};
@@ -91,6 +96,46 @@ impl Verifier for Strict {
     }
 }
 
+/// A key `A` together with `[2^128]A`. The two halves of a challenge then share their doublings, so a check needs half as
+/// many. Splitting a key takes as long as two checks save.
+pub(super) struct SplitKey {
+    bytes: [u8; 32],
+    low: EdwardsPoint,
+    high: EdwardsPoint,
+}
+
+impl SplitKey {
+    pub(super) fn new(bytes: [u8; 32]) -> Option<Self> {
+        let low = CompressedEdwardsY(bytes).decompress()?;
+        let shift = Scalar::from(u128::MAX) + Scalar::ONE;
+        let high = EdwardsPoint::vartime_double_scalar_mul_basepoint(&shift, &low, &Scalar::ZERO);
+        Some(Self { bytes, low, high })
+    }
+
+    /// The verdict of [`Strict`].
+    pub(super) fn verifies(&self, message: &[u8], signature: &Signature) -> bool {
+        let difference = self.difference(message, signature);
+        difference.is_some_and(|point| point.mul_by_cofactor().is_identity())
+    }
+
+    /// `R + [k]A − [s]B`, unless the key or a part of the signature is refused.
+    fn difference(&self, message: &[u8], signature: &Signature) -> Option<EdwardsPoint> {
+        let signature = strict_signature(&self.bytes, signature)?;
+        let r = CompressedEdwardsY(*signature.r_bytes()).decompress()?;
+        let s = Scalar::from_canonical_bytes(*signature.s_bytes()).into_option()?;
+        let hash = Sha512::new_with_prefix(signature.r_bytes())
+            .chain_update(self.bytes)
+            .chain_update(message);
+        let k = Scalar::from_bytes_mod_order_wide(&hash.finalize().into()).to_bytes();
+        let k_low = HalfWidthScalar::from_bytes(*k.first_chunk()?);
+        let k_high = HalfWidthScalar::from_bytes(*k.last_chunk()?);
+        let sum = EdwardsPoint::vartime_triple_scalar_mul_basepoint(
+            &k_low, &self.low, &k_high, &self.high, &-s,
+        );
+        Some(r + sum)
+    }
+}
+
 /// A signature, with the key and transcript that it is to be checked against.
 pub(crate) struct Claim {
     pub(super) key: VerificationKey,
@@ -131,9 +176,6 @@ impl Verifier for StrictBesides<'_> {
 
 #[cfg(test)]
 mod tests {
-    use curve25519_dalek::{EdwardsPoint, Scalar};
-    use sha2::{Digest, Sha512};
-
     use super::*;
 
     fn scalar(label: &str, number: u8) -> Scalar {
@@ -227,6 +269,9 @@ mod tests {
                             signature: Signature(bytes),
                         };
                         assert_eq!(claim.is_valid(), expected, "A {a:x?}, R {r:x?}");
+                        let split = SplitKey::new(a).unwrap();
+                        let by_halves = split.verifies(&transcript, &claim.signature);
+                        assert_eq!(by_halves, expected, "A {a:x?}, R {r:x?}");
                         let batch = [honest(round), claim];
                         let together = Claim::are_all_valid(&batch, seed(cases));
                         assert_eq!(together, expected, "A {a:x?}, R {r:x?}");
@@ -247,6 +292,25 @@ mod tests {
             cofactorless > 1 && only_cofactored > 32,
             "{cofactorless}, {only_cofactored}"
         );
+    }
+
+    #[test]
+    fn law_a_split_key_refuses_every_changed_bit() {
+        for number in 0..=u8::MAX {
+            let claim = honest(number);
+            let key = SplitKey::new(claim.key.into()).unwrap();
+            assert!(key.verifies(&claim.transcript, &claim.signature));
+            let byte = usize::from(number / 8);
+            let bit = 1 << (number % 8);
+            let mut transcript = claim.transcript;
+            transcript[byte] ^= bit;
+            assert!(!key.verifies(&transcript, &claim.signature));
+            for offset in [0, 32] {
+                let mut signature = claim.signature;
+                signature.0[offset + byte] ^= bit;
+                assert!(!key.verifies(&claim.transcript, &signature));
+            }
+        }
     }
 
     /// With equal coefficients, these two errors would cancel.

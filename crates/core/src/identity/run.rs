@@ -6,14 +6,15 @@
 //! Invariant (run soundness): a run's signature verifies only for the statements that its signer put in the tree.
 //! Leaves, inner nodes, roots and single signatures are hashed in different domains, so none can stand for another.
 //!
-//! Invariant (transparent cache): [`VerifiedRoots`] changes no verdict. It belongs to one delegation, and so to one
+//! Invariant (transparent cache): [`SignerCache`] changes no verdict. It belongs to one delegation, and so to one
 //! key, and holds each root with its signature. The path is hashed before every lookup.
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use super::{Delegation, Signature, Signer, Verifier, transcript};
+use super::ed25519::SplitKey;
+use super::{Claim, Delegation, Signature, Signer, Verifier, transcript};
 use crate::wire::bounds::RUN_DEPTH_MAX;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
@@ -216,13 +217,13 @@ impl RunSignature {
         statement: &Hash,
     ) -> bool {
         let signed = self.signed_root(verifier, statement);
-        if delegation.roots.contains(&signed) {
+        if delegation.cache.contains(&signed) {
             return true;
         }
         let key = delegation.delegatee();
         let is_valid = key.verifies_by(verifier, &signed.transcript(), &signed.signature);
         if is_valid {
-            delegation.roots.insert(signed);
+            delegation.cache.insert(signed);
         }
         is_valid
     }
@@ -284,18 +285,25 @@ impl SignedRoot {
     }
 }
 
-/// The latest valid roots of one delegation, newest first. It is a cache, so a clone is empty and all compare equal.
+/// What shortens the checks of one delegation's statements. It is a cache, so a clone is empty and all compare equal.
 #[derive(Default)]
-pub(super) struct VerifiedRoots(Arc<Mutex<VecDeque<SignedRoot>>>);
+pub(super) struct SignerCache(Arc<Cached>);
 
-impl VerifiedRoots {
+#[derive(Default)]
+struct Cached {
+    /// The latest valid roots, newest first.
+    roots: Mutex<VecDeque<SignedRoot>>,
+    split_key: OnceLock<Option<Box<SplitKey>>>,
+}
+
+impl SignerCache {
     pub(super) fn contains(&self, signed: &SignedRoot) -> bool {
-        self.lock().contains(signed)
+        self.roots().contains(signed)
     }
 
     /// Remembers a root whose signature is valid.
     pub(super) fn insert(&self, signed: SignedRoot) {
-        let mut roots = self.lock();
+        let mut roots = self.roots();
         roots.truncate(VERIFIED_ROOTS_MAX - 1);
         roots.push_front(signed);
     }
@@ -305,28 +313,35 @@ impl VerifiedRoots {
         Self(Arc::clone(&self.0))
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<SignedRoot>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The result of [`Claim::is_valid`] for a claim of this delegation's key, in three quarters of the time.
+    pub(super) fn is_valid(&self, claim: &Claim) -> bool {
+        let split = || SplitKey::new(claim.key.into()).map(Box::new);
+        let key = self.0.split_key.get_or_init(split).as_ref();
+        key.is_some_and(|key| key.verifies(&claim.transcript, &claim.signature))
+    }
+
+    fn roots(&self) -> MutexGuard<'_, VecDeque<SignedRoot>> {
+        self.0.roots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Clone for VerifiedRoots {
+impl Clone for SignerCache {
     fn clone(&self) -> Self {
         Self::default()
     }
 }
 
-impl PartialEq for VerifiedRoots {
+impl PartialEq for SignerCache {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for VerifiedRoots {}
+impl Eq for SignerCache {}
 
-impl fmt::Debug for VerifiedRoots {
+impl fmt::Debug for SignerCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("VerifiedRoots")
+        f.write_str("SignerCache")
     }
 }
 
@@ -421,7 +436,7 @@ pub(crate) mod tests {
             assert!(run.verifies(&Strict, own.delegation(), &[first; 32]));
             assert!(!run.verifies(&Strict, other.delegation(), &[first; 32]));
         }
-        assert_eq!(own.delegation().roots.lock().len(), VERIFIED_ROOTS_MAX);
-        assert!(other.delegation().roots.lock().is_empty());
+        assert_eq!(own.delegation().cache.roots().len(), VERIFIED_ROOTS_MAX);
+        assert!(other.delegation().cache.roots().is_empty());
     }
 }
