@@ -118,7 +118,7 @@ pub async fn team_with<const N: usize>(
 }
 
 /// Shuts a test node down, unless it has stopped already, and starts it again. It keeps its account, name, stores, contacts
-/// and peers, and its port if that is still free. It has dialled its neighbours when this returns.
+/// and peers, and its port. It has dialled its neighbours when this returns.
 ///
 /// ```
 /// # use overlane_runtime::testing;
@@ -132,7 +132,8 @@ pub async fn team_with<const N: usize>(
 /// ```
 ///
 /// # Errors
-/// It is not a test node, or a clone of it has been restarted; and those of [`NodeBuilder::spawn`].
+/// It is not a test node, or a clone of it has been restarted; and those of [`NodeBuilder::spawn`], also if another
+/// socket has taken its port.
 pub async fn restart(node: Node) -> Result<Node, NodeError> {
     restart_with(node, |builder| builder).await
 }
@@ -158,7 +159,7 @@ pub async fn restart_with(
         && let Some(address) = node.url().and_then(|url| url.strip_prefix("http://"))
         && let Ok(address) = address.parse()
     {
-        builder.listener = crate::runtime::listen(address).await.ok();
+        builder.listener = Some(crate::runtime::listen(address).await?);
     }
     let node = builder.spawn().await?;
     cut::redial(&node).await;

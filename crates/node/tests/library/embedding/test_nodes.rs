@@ -89,6 +89,22 @@ async fn a_restarted_test_node_keeps_its_state() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_test_node_restarts_on_its_port_or_not_at_all() -> Result<()> {
+    let node = testing::node().await?;
+    let url = node.url().context("a URL")?.to_owned();
+    node.shutdown().await;
+    let other = std::net::TcpListener::bind(url.trim_start_matches("http://"))?;
+    let error = testing::restart(node.clone()).await.unwrap_err();
+    assert!(
+        matches!(error, overlane_node::NodeError::ListenInUse { .. }),
+        "{error}"
+    );
+    drop(other);
+    assert_eq!(testing::restart(node).await?.url(), Some(&*url));
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_open_test_node_restarts_open() -> Result<()> {
     let [ann, ben] = testing::linked_with(["ann", "ben"], |node| node.open_network(true)).await?;
     let ben = testing::restart(ben).await?;
