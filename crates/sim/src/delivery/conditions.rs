@@ -69,9 +69,7 @@ impl World<'_> {
         for condition in self.delivery.config.conditions().iter() {
             match condition {
                 Condition::RoundTrips => self.net.add_near_paths(),
-                Condition::Turns => {
-                    self.delivery.alternating = self.permille(500).then(|| self.any_pair())
-                }
+                Condition::Turns => self.draw_turns(),
                 _ => self.strike_later(condition),
             }
         }
@@ -155,7 +153,7 @@ impl World<'_> {
         for disk in self.delivery.disks.values() {
             disk.lock().foreign_bytes = 0;
         }
-        self.delivery.alternating = None;
+        self.delivery.turns.alternating = None;
     }
 
     /// Restarts a node, and then `left` times more.
@@ -167,30 +165,6 @@ impl World<'_> {
         if left > 0 {
             let awake_ms = self.between(150, 2_000);
             self.change_after(awake_ms, Change::Wake(node, left - 1));
-        }
-    }
-
-    fn partner_of(&self, node: usize) -> Option<usize> {
-        let (one, other) = self.delivery.alternating?;
-        (node == one)
-            .then_some(other)
-            .or((node == other).then_some(one))
-    }
-
-    /// Whether a node must stay offline until the one that it alternates with has stopped.
-    pub(crate) fn waits_for_turn(&self, node: usize) -> bool {
-        let partner = self
-            .partner_of(node)
-            .and_then(|partner| self.nodes.get(partner));
-        partner.is_some_and(|partner| partner.running.is_some())
-    }
-
-    /// Limits the visit of a node that has just started, if it alternates with another.
-    pub(super) fn limit_turn(&mut self, node: usize) {
-        if self.partner_of(node).is_some() {
-            self.count_condition(Condition::Turns, &format!("it is node {node}'s turn"));
-            let for_ms = self.between(1_000, 40_000);
-            self.change_after(for_ms, Change::EndTurn(self.incarnation(node)));
         }
     }
 
@@ -227,7 +201,7 @@ impl World<'_> {
                 ..Sent::new(from, to, self.between(bytes_max / 10, bytes_max))
             });
             let batch = batch.collect();
-            if self.worker(from).is_some() {
+            if self.worker(from).is_some() && !self.are_strangers(from, to) {
                 self.send_batch(batch);
             }
         }

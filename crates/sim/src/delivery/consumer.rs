@@ -113,6 +113,7 @@ impl World<'_> {
                         format!("message {serial} has lost its headers"),
                     );
                 }
+                self.end_glance(node, serial);
             }
         }
         self.observe(&Observed::BatchEnded);

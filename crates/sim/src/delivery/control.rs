@@ -96,10 +96,9 @@ impl World<'_> {
         let mut message = self.delivery.control.next_message();
         let number = self.delivery.control.last;
         if node == COLLECTOR && self.permille(500) {
-            let leaves = self
-                .nodes
-                .iter()
-                .filter(|other| self.leaf(other.number).is_some());
+            let leaves = self.nodes.iter().filter(|other| {
+                self.leaf(other.number).is_some() && !self.are_strangers(node, other.number)
+            });
             let audience = Audience::new("leaves", leaves.map(|leaf| leaf.did));
             if self.delivery.is_broken(BrokenDelivery::DoubledCommand) {
                 self.request(
@@ -120,7 +119,11 @@ impl World<'_> {
         } else {
             self.any_of(self.nodes.len())
         };
-        let did = self.nodes.get(to).filter(|_| has_queues(to))?.did;
+        let did = self
+            .nodes
+            .get(to)
+            .filter(|_| has_queues(to) && !self.are_strangers(node, to))?
+            .did;
         message.ttl_ms = self.between(500, 60_000);
         message.reports_unsent = true;
         self.request(node, Request::Call(did, message), Purpose::Call(number));

@@ -84,6 +84,13 @@ impl Contents {
         })
     }
 
+    /// Makes a volume unlimited if it has less free space than `bytes`.
+    pub(super) fn ensure_room(&mut self, bytes: u64) {
+        if self.free_bytes().is_some_and(|free| free < bytes) {
+            self.resize(None);
+        }
+    }
+
     /// Another program takes all free space of a small volume, except for the reserve.
     pub(super) fn fill(&mut self) {
         self.foreign_bytes += self.free_bytes().unwrap_or_default();

@@ -29,6 +29,7 @@ const MAIL_MIN_BYTES: usize = 16 * 1024;
 const CRAWL_REPEATS_MAX: u64 = 2;
 
 const SLOW_IS_NOT_DEAD: &str = "a slow line is not a dead one";
+const TURNS_SUFFICE: &str = "turns suffice";
 
 /// The roles in the test of a full queue.
 const RECEIVER: usize = 0;
@@ -44,6 +45,8 @@ enum Stage {
     Exchange,
     /// A message crosses a slow line in time, and its destination is never called offline.
     Crawl,
+    /// Two nodes take turns online.
+    Turns,
     /// The receiver's consumers pause and one sender fills its share. Both ends report that.
     Flood,
     /// Another sender still gets through, and so do the flooder's acknowledgements.
@@ -90,8 +93,16 @@ impl Ending {
 
     /// Whether the stage itself keeps a flow from moving, and judges it by a rule of its own.
     pub(super) fn holds_up(&self, from: usize, to: usize) -> bool {
-        self.crawl.is_some_and(|it| (it.from, it.to) == (from, to))
+        self.stage == Stage::Turns
+            || self
+                .crawl
+                .is_some_and(|crawl| (crawl.from, crawl.to) == (from, to))
             || (from == FLOODER && self.pauses(to))
+    }
+
+    /// Gives the stage its full time again.
+    pub(super) fn restart_clock(&mut self, now_ms: u64) {
+        self.since_ms = Some(now_ms);
     }
 }
 
@@ -124,9 +135,10 @@ impl World<'_> {
                     .or_else(|| self.delivery.checks.unacknowledged()),
                 Stage::Done,
             ),
-            // Stranded mail would share the slow line.
+            // Stranded mail would share the slow line, or be excused as expired after the break between turns.
             Stage::Drain
-                if self.has_condition(Condition::SlowLines)
+                if (self.has_condition(Condition::SlowLines)
+                    || self.has_condition(Condition::Turns))
                     && self.mail_owed() > 0
                     && self.backlog().is_none() =>
             {
@@ -143,14 +155,15 @@ impl World<'_> {
             Stage::Crawl => (
                 SLOW_IS_NOT_DEAD,
                 self.follow_crawl(elapsed_ms),
-                Stage::Flood,
+                Stage::Turns,
             ),
+            Stage::Turns => (TURNS_SUFFICE, self.follow_script(), Stage::Flood),
             Stage::Flood => (FULL_MEANS_WAIT, self.unreported_flood(), Stage::Bypass),
             Stage::Bypass => (FULL_MEANS_WAIT, self.pending(|_| false), Stage::Rest),
             Stage::Rest => (PROGRESS, self.unrest(), Stage::Audit),
             Stage::Audit | Stage::Done => (PROGRESS, None, Stage::Done),
         };
-        // A slow transfer that is repeated has given the stage its full time again.
+        // A repeated slow transfer or a new visit has given the stage its full time again.
         let is_renewed = self.delivery.ending.since_ms == Some(self.now_ms);
         match obstacle {
             None => self.enter(next),
@@ -173,6 +186,9 @@ impl World<'_> {
                 return self.enter(Stage::Crawl);
             }
             Stage::Crawl if !self.has_condition(Condition::SlowLines) => {
+                return self.enter(Stage::Turns);
+            }
+            Stage::Turns if !self.has_condition(Condition::Turns) || !self.config.has_mail() => {
                 return self.enter(Stage::Flood);
             }
             _ => {}
@@ -196,6 +212,7 @@ impl World<'_> {
                 }
             }
             Stage::Crawl => self.delivery.ending.crawl = self.begin_crawl(),
+            Stage::Turns => self.begin_script(),
             Stage::Flood => {
                 self.enlarge_disks();
                 let bytes = self.delivery.budgets.queue_bytes / 10;
@@ -247,7 +264,9 @@ impl World<'_> {
     /// `None` if the drawn nodes have no link.
     fn begin_crawl(&mut self) -> Option<Crawl> {
         let (from, to) = self.any_pair();
-        let link = self.link_between(from, to)?;
+        let link = self
+            .link_between(from, to)
+            .filter(|_| !self.are_strangers(from, to))?;
         self.enlarge_disks();
         let bytes = self.slow_down(from, to) * CRAWL_MS / 1_000;
         let bytes = bytes.min(self.delivery.budgets.queue_bytes * 2 / 5);

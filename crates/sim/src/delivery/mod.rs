@@ -13,6 +13,7 @@ mod fleet;
 mod producer;
 mod rollback;
 mod transport;
+mod turns;
 mod watch;
 mod worker;
 
@@ -220,8 +221,7 @@ pub(crate) struct Workload {
     /// Transactions that arrived between a backup and its restore.
     rolled_back: BTreeSet<TransactionDigest>,
     snapshots: BTreeMap<usize, rollback::Snapshot>,
-    /// The pair that is never online together during the faults.
-    alternating: Option<(usize, usize)>,
+    turns: turns::Turns,
     /// The nodes whose clock has been behind since their first start, or since a downtime that hid the error.
     always_behind: BTreeSet<usize>,
     /// How much time the outages had skipped when each node last started with a clock that was not behind.

@@ -83,7 +83,7 @@ impl World<'_> {
         let to = (node + 1 + self.any_of(self.nodes.len() - 1)) % self.nodes.len();
         let reports = self.leaf(node).is_some() && self.permille(600);
         let to = if reports { super::COLLECTOR } else { to };
-        if !has_queues(to) || self.is_shut_out(node, to) {
+        if !has_queues(to) || self.are_strangers(node, to) || self.is_shut_out(node, to) {
             return;
         }
         let count = if self.permille(300) {

@@ -17,6 +17,9 @@ const IMPATIENCE_MS: u64 = 3_000;
 const STALL_MS: u64 = 10_000;
 const IN_FLIGHT_BYTES: u64 = 8 * PART_BYTES as u64;
 
+/// The longest that held mail may take once its recipient has a link to a server, beside the time of the transfer.
+const HELD_MAIL_MS: u64 = 60_000;
+
 /// How a node's upload of mail has gone so far.
 #[derive(Debug, Default)]
 struct Upload {
@@ -168,10 +171,10 @@ impl Run<'_, '_> {
                 .into_iter()
                 .filter(|&server| self.is_up(server)),
         );
-        let is_reachable = |run: &Self| {
-            let has_spare = servers.iter().any(|&server| run.is_linked(who, server));
-            run.has_line(who) && (run.reaches_server(who) || has_spare)
+        let is_linked = |run: &Self| {
+            run.has_line(who) && servers.iter().any(|&server| run.is_linked(who, server))
         };
+        let is_reachable = |run: &Self| run.reaches_server(who) || is_linked(run);
         let owed = self.owed(who, &servers);
         let unconfirmed = self.letters.indices(|letter| {
             letter.from == who && letter.is_pending() && self.awaits_confirmation(letter)
@@ -194,16 +197,32 @@ impl Run<'_, '_> {
         let began_ms = self.world.now_ms;
         let stay_ms = self.link_ms(who) + IMPATIENCE_MS + 6 * self.round_trip_ms(who);
         let mut quiet_ms = began_ms;
+        let held_ms = HELD_MAIL_MS + 4 * transfer_ms;
+        let mut mail_due_ms = began_ms + held_ms;
         loop {
-            self.pass(1_000 + (self.world.now_ms - quiet_ms) / 8);
+            let step_ms = 1_000 + (self.world.now_ms - quiet_ms) / 8;
+            self.pass(match mail_due_ms.saturating_sub(self.world.now_ms) {
+                0 => step_ms,
+                left_ms => step_ms.min(left_ms),
+            });
             if self.read_all(who, 0)? > 0 {
                 quiet_ms = self.world.now_ms;
             }
             self.refresh(who)?;
-            let is_missing = owed
-                .iter()
-                .filter_map(|&index| self.letters.all.get(index))
-                .any(|letter| !letter.is_seen())
+            let mut promised = owed.iter().filter_map(|&index| self.letter(index));
+            let unseen = promised.find(|letter| !letter.is_seen());
+            if !is_linked(self) {
+                mail_due_ms = self.world.now_ms + held_ms;
+            }
+            if let Some(letter) = unseen.as_ref().filter(|letter| self.is_fresh(letter))
+                && self.world.now_ms >= mail_due_ms
+            {
+                self.check(MAY_LEAVE, false, |_| {
+                    format!("{who} has had a link for {held_ms} ms, but lacks {letter:?}")
+                });
+                return Some(());
+            }
+            let is_missing = unseen.is_some()
                 || unconfirmed
                     .iter()
                     .chain(&overdue)
