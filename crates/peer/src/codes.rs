@@ -21,6 +21,7 @@ pub const ENTRIES: &[&[Entry]] = &[
     crate::ring::leaf::LeafRefusal::ENTRIES,
     crate::ring::requests::Declined::ENTRIES,
     crate::seal::key_lookup::KeyNotSupplied::ENTRIES,
+    crate::streams::StreamError::ENTRIES,
     TabError::ENTRIES,
 ];
 

@@ -52,6 +52,8 @@ mod ring_api;
 mod ring_glue;
 mod seal;
 mod services;
+#[doc(hidden)]
+pub mod streams;
 mod suspension;
 mod trace;
 
@@ -152,6 +154,7 @@ pub struct Peer {
     ring: RingState,
     sealing: Sealing,
     live: live::LiveState,
+    streams: streams::StreamState,
     counters: Counters,
     failure_reported: bool,
     services: Services,
@@ -207,6 +210,7 @@ impl Peer {
             ring: RingState::new(did, now.steady_ms),
             sealing: Sealing::default(),
             live: live::LiveState::default(),
+            streams: streams::StreamState::default(),
             counters: Counters::default(),
             failure_reported: false,
             services: Services::default(),
@@ -368,6 +372,7 @@ impl Peer {
         self.router().links_changed(peer, now);
         self.check_linked(peer, now);
         self.live_link_changed(peer, now);
+        self.streams.note_change();
         for subsystem in SUBSYSTEMS {
             subsystem.link_up(self, peer, now);
         }
@@ -398,6 +403,7 @@ impl Peer {
         self.router().links_changed(peer, now);
         self.handle_orphans(link, peer, now);
         self.abandon_lanes(link, peer, now);
+        self.streams.note_change();
         if self.links.to(peer).is_none() {
             self.ring.routing_link_down(peer, now);
             // A refused leaf closes its link.
@@ -478,6 +484,7 @@ impl Peer {
             self.outbound.due_ms(),
             self.ring.due_ms(),
             self.live.due_ms(),
+            self.streams.due_ms(),
             self.checks_due_ms(),
             self.links.visits_due_ms,
             self.inbound.chunks.due_ms(),
@@ -490,7 +497,7 @@ impl Peer {
     fn settle(&mut self, now: Now) {
         loop {
             self.settle_engine(now);
-            if !SUBSYSTEMS.iter().any(|it| it.settle(self, now)) {
+            if !SUBSYSTEMS.iter().any(|it| it.settle(self, now)) && !self.settle_streams(now) {
                 return;
             }
         }

@@ -159,7 +159,7 @@ impl Protocols for Peer {
     }
 
     fn answer_live_open(&mut self, requester: Requester, offer: &[u8], now: Now) -> bool {
-        self.take_live_open(requester, offer, now)
+        self.take_live_open(requester, offer, now) || self.take_stream_open(requester, offer, now)
     }
 
     fn take_daily_card(&mut self, from: Did, card: &[u8], now: Now) {
@@ -184,6 +184,7 @@ impl Protocols for Peer {
         self.mail_service(now).chain_answered(request, result)
             || self.reference_ping_done(request, result.is_ok(), now)
             || self.live_answered(request, result, now)
+            || self.stream_answered(request, result, now)
     }
 
     fn report_answer(&mut self, id: AskId, result: Result<RingAnswer, RingError>) {

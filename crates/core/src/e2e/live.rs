@@ -3,6 +3,7 @@
 //! The handshake travels in a ring request. Frames are the bodies of E2E transactions.
 
 use super::keys::{First, Second};
+use super::stream::StreamFrame;
 use super::{E2E_MARKER, SessionId};
 use crate::ring::RingMessage;
 use crate::ring::leaf_message::{VERSION, decode_marked, encode_marked};
@@ -33,6 +34,8 @@ record! {
         } = 19,
         /// The reply. Its hash is the session's ID.
         Accept(Second) = 20,
+        /// The request for a session of [byte streams](super::stream).
+        OpenStreams(First) = 22,
     }
 }
 
@@ -74,12 +77,12 @@ pub struct LiveFrame<'a> {
 }
 
 impl<'a> LiveFrame<'a> {
-    /// Whether a message claims to be such a frame.
+    /// Whether a message claims to be such a frame, or one of [byte streams](super::stream). Neither is admitted.
     pub fn is_claimed_by(message: &Message<'_>) -> bool {
         matches!(
             message,
             Message::E2e(body) if matches!(body.strip_prefix(&E2E_MARKER), Some([FRAME_HEAD, DATA | ACK, ..]))
-        )
+        ) || StreamFrame::is_claimed_by(message)
     }
 
     /// The body of an E2E message.

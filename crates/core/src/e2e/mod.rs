@@ -1,4 +1,4 @@
-//! The end-to-end (E2E) sessions that carry live messages: their handshake, keys and wire formats.
+//! The end-to-end (E2E) sessions that carry live messages and byte streams: their handshake, keys and wire formats.
 //!
 //! Invariants:
 //!
@@ -19,6 +19,8 @@ pub mod keys;
 #[doc(hidden)]
 pub mod live;
 pub(crate) mod noise;
+#[doc(hidden)]
+pub mod stream;
 
 pub use error::SessionRefusal;
 pub use id::SessionId;

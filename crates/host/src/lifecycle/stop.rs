@@ -340,6 +340,7 @@ impl Host {
         stop.drain = Some(drain);
         stop.grace_ms = grace_ms;
         stop.stage = Stage::Draining;
+        self.peer.close_streams(now);
     }
 
     /// The sends that were waiting for their names have reached the outbox, which no longer looks empty by mistake.
@@ -383,6 +384,7 @@ impl Host {
             .get_or_insert(now.steady_ms + DIAL_AND_DRAIN_MS + CLOSE_MS);
         stop.stage = Stage::Confirming;
         stop.entered_ms = now.steady_ms;
+        self.peer.close_streams(now);
         self.peer.pause_intake();
     }
 

@@ -190,7 +190,7 @@ impl Peer {
     }
 
     /// Without a generator, a ratchet derives the key, so that later state cannot reproduce it.
-    fn draw_live_ephemeral(&mut self) -> Option<Zeroizing<[u8; 32]>> {
+    pub(crate) fn draw_live_ephemeral(&mut self) -> Option<Zeroizing<[u8; 32]>> {
         let fresh = self.fresh_seed();
         let seed = self.live.seed.as_mut()?;
         let derived = blake3::derive_key("overlane live ephemeral", seed.as_slice());
@@ -199,7 +199,7 @@ impl Peer {
     }
 
     /// Sends the body of a [`LiveFrame`]. One that cannot leave is lost like one in transit.
-    fn send_live_frame(&mut self, to: Did, body: &[u8], now: Now) {
+    pub(crate) fn send_live_frame(&mut self, to: Did, body: &[u8], now: Now) {
         let message = Message::E2e(body);
         debug_assert!(LiveFrame::is_claimed_by(&message));
         let Ok(data) = Data::parse(to_vec(&message)) else {

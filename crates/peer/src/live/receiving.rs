@@ -6,6 +6,7 @@
 use overlane_core::e2e::SessionRefusal;
 use overlane_core::e2e::keys::{First, Second, SessionKeys};
 use overlane_core::e2e::live::{LiveData, LiveFrame, LiveHandshake};
+use overlane_core::e2e::stream::StreamFrame;
 use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::transaction::Payload;
@@ -158,6 +159,9 @@ impl Peer {
         };
         self.ring.routing_heard_from(from, now);
         let taken = match LiveFrame::from_body(payload.message().body()) {
+            Err(_) if StreamFrame::is_claimed_by(&payload.message()) => {
+                self.take_stream_frame(lane.0, &payload, now)
+            }
             Ok(frame) if frame.is_ack => self.take_live_ack(from, &frame, now),
             Ok(frame) => self.take_live_data(lane.0, &payload, &frame, now),
             Err(error) => Err(error.into()),

@@ -56,6 +56,10 @@ impl Peer {
         self.live.sender.is_dialling = is_dialling;
     }
 
+    pub(crate) fn is_dialling(&self) -> bool {
+        self.live.sender.is_dialling
+    }
+
     /// Whether a live message has been dropped since the last call, because the node is not ready.
     pub fn take_live_wants_ready(&mut self) -> bool {
         std::mem::take(&mut self.live.sender.wants_ready)

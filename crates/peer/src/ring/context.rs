@@ -113,7 +113,7 @@ pub(crate) trait Protocols {
     /// Answers a request for the key of `account`.
     fn answer_lookup(&mut self, requester: Requester, account: Did, now: Now);
 
-    /// Answers an Offer if it opens a session for live messages, and returns whether it did.
+    /// Answers an Offer if it opens a session for live messages or streams, and returns whether it did.
     fn answer_live_open(&mut self, requester: Requester, offer: &[u8], now: Now) -> bool;
 
     /// Takes a daily card that `from` sent unasked.

@@ -96,6 +96,11 @@ impl Peer {
         self.settle(now);
     }
 
+    pub(crate) fn has_blocked(&self, account: Did) -> bool {
+        let blocks = self.services.references.blocks.as_ref();
+        blocks.is_some_and(|blocks| blocks.contains(&account))
+    }
+
     fn share_blocks_with_references(&mut self) {
         let service = &mut self.services.references;
         if let Some(references) = &mut service.machine
