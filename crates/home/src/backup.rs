@@ -53,6 +53,7 @@ const COPIED: &[&str] = &[
     "membership",
     "membership.founded",
     "contacts.json",
+    "exposures.json",
     "replay",
     "references",
     "groups",

@@ -29,6 +29,7 @@ pub const MARKER_PREFIX: &str = "overlane postgres marker ";
 pub struct PostgresUrl {
     pub(super) text: Zeroizing<String>,
     shown: String,
+    ports: Vec<u16>,
     pub(super) has_password: bool,
 }
 
@@ -37,6 +38,12 @@ impl PostgresUrl {
     #[doc(hidden)]
     pub fn expose(&self) -> &str {
         &self.text
+    }
+
+    /// The port of each of its hosts.
+    #[doc(hidden)]
+    pub fn ports(&self) -> &[u16] {
+        &self.ports
     }
 }
 
@@ -49,6 +56,7 @@ impl FromStr for PostgresUrl {
         Ok(Self {
             text: text.to_owned().into(),
             shown: url.to_string(),
+            ports: url.ports().collect(),
             has_password: url.has_password(),
         })
     }
@@ -58,6 +66,7 @@ impl FromStr for PostgresUrl {
         Ok(Self {
             text: text.to_owned().into(),
             shown: "(hidden)".to_owned(),
+            ports: Vec::new(),
             has_password: true,
         })
     }

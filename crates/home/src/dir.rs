@@ -180,6 +180,11 @@ impl HomeDir {
         )
     }
 
+    /// The path of the file of exposed ports. It describes this machine, so a database has no copy of it.
+    pub fn exposures_path(&self) -> PathBuf {
+        self.dir().join("exposures.json")
+    }
+
     /// The path of the contacts file.
     pub fn contacts_path(&self) -> PathBuf {
         self.dir().join("contacts.json")

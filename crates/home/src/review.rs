@@ -225,8 +225,12 @@ impl HomeDir {
                 None => false,
             };
             let has_members = membership.is_some_and(|membership| membership.grants_access());
-            let has_grants =
-                has_members || has_apps || has_group_members || accept == Accept::Contacts;
+            let has_exposures = files::exists(&self.exposures_path()).ok()?;
+            let has_grants = has_members
+                || has_apps
+                || has_exposures
+                || has_group_members
+                || accept == Accept::Contacts;
             Some(!has_grants && references.as_ref()?.is_empty())
         };
         // A store that cannot be read may grant access once it is repaired.

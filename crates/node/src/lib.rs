@@ -169,7 +169,7 @@ pub use overlane_runtime::{
     Pong, Presigned, Profile, Progress, QueueStatus, Quota, Quotas, Receipt, Refusal, Relaying,
     Role, RoleStatus, SHUTDOWN_GRACE_DEFAULT, Sealing, SendBuilder, SendError, Sending, SentMail,
     Single, Status, StoreStatus, StoreTimes, Waiting, contacts, delivery, groups, inbox, live,
-    membership, objects, refs, servers, share, testing,
+    membership, objects, refs, servers, share, streams, testing,
 };
 
 pub use bytes::Bytes;

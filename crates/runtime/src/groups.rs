@@ -48,7 +48,6 @@ pub use overlane_peer::groups::{
 };
 pub use posting::{PostOptions, PostedBatch};
 pub use rooms::GroupLive;
-pub(crate) use rooms::driver_waker;
 pub use subscriptions::{
     Start, Subscription, SubscriptionError, SubscriptionStatus, Subscriptions,
 };

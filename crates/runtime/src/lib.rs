@@ -45,8 +45,9 @@ pub mod servers;
 pub mod share;
 mod status;
 mod store_times;
-mod streams;
+pub mod streams;
 pub mod testing;
+mod until_error;
 mod watch;
 mod web;
 

@@ -19,7 +19,7 @@ use crate::Node;
 use crate::deadline::bounded;
 use crate::delivery::{DeliveryError, Destination, Recipient};
 use crate::runtime::Posted;
-use crate::streams::UntilError;
+use crate::until_error::UntilError;
 
 /// # Live messages
 impl Node {

@@ -44,6 +44,7 @@ const UP_WITHIN: Duration = Duration::from_secs(5);
 /// |---|---|
 /// | Send by name, flush, retry, share a node | [Messages and queues](#messages-and-queues), [Applications](#applications) |
 /// | Send values that are never stored | [Live messages](#live-messages) |
+/// | Reach a port of another member | [Streams](#streams) |
 /// | Name and admit other nodes | [Contacts](#contacts), [Invitations and members](#invitations-and-members) |
 /// | Share logs and objects | [Groups](#groups), [Remote objects](#remote-objects) |
 /// | Set up and connect | [Lifetime and identity](#lifetime-and-identity), [Links](#links), [Routes](#routes) |
@@ -96,6 +97,7 @@ pub(crate) struct Parts {
     pub(crate) next_send: AtomicU64,
     pub(crate) messages: Messages,
     pub(crate) live: overlane_peer::live::LivePort,
+    pub(crate) exposures: Arc<crate::streams::Exposures>,
     pub(crate) queues: QueueClient,
     pub(crate) events: crate::runtime::Events,
     pub(crate) refs: Arc<SharedRefs>,

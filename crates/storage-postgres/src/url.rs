@@ -41,6 +41,11 @@ impl DatabaseUrl {
         self.parts.password.is_some() || self.parts.tls.has_key_password
     }
 
+    /// The port of each host.
+    pub fn ports(&self) -> impl Iterator<Item = u16> {
+        self.parts.hosts.iter().map(|host| host.port)
+    }
+
     /// Why the latest connection is in plaintext although the server offered TLS, if it is.
     pub fn tls_failure(&self) -> Option<String> {
         locked(&self.hints.tls_failure).clone()

@@ -19,9 +19,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::connection::UntypedCall;
-use super::operations::{MODE, UPLOAD};
+use super::operations::{MODE, OPEN_STREAM, UPLOAD};
 use super::types::Refusal;
-use super::{protocol, ready, socket};
+use super::{TunnelReader, TunnelWriter, protocol, ready, socket, tunnel};
 use crate::codes::ApiCode;
 use crate::home::Home;
 pub(super) use connection::ESCAPED;
@@ -157,6 +157,32 @@ impl Client {
         })
     }
 
+    /// Opens a byte stream to a port of a member.
+    ///
+    /// # Errors
+    /// [`ClientError`]
+    pub async fn open_stream(
+        &self,
+        peer: &str,
+        port: u16,
+    ) -> Result<(TunnelReader, TunnelWriter), ClientError> {
+        let call = OPEN_STREAM
+            .call()
+            .param("peer", peer)
+            .param("port", port)
+            .untyped;
+        call.check_head()?;
+        let request = call.head().header(header::CONNECTION, "upgrade");
+        let request = request.header(header::UPGRADE, tunnel::PROTOCOL);
+        let answer = self
+            .exchange(&mut self.open().await?, request, Body::empty())
+            .await?;
+        let upgraded = hyper::upgrade::on(answer).await;
+        upgraded
+            .map(tunnel::split)
+            .map_err(|cause| self.broken(&cause))
+    }
+
     /// Returns once the response has begun. The future is boxed, so that callers do not compile it again.
     fn ask(&self, call: UntypedCall) -> BoxFuture<'_, Result<Incoming, ClientError>> {
         Box::pin(async move {
@@ -173,7 +199,7 @@ impl Client {
             .await
             .map_err(|cause| self.broken(&cause))?;
         // The task ends with the connection, and its errors surface in the response.
-        tokio::spawn(connection);
+        tokio::spawn(connection.with_upgrades());
         Ok(sender)
     }
 
@@ -220,7 +246,10 @@ impl Client {
                 fault: Fault::Usage.into(),
             }));
         }
-        if answer.status() == StatusCode::OK {
+        if matches!(
+            answer.status(),
+            StatusCode::OK | StatusCode::SWITCHING_PROTOCOLS
+        ) {
             return Ok(answer);
         }
         let refusal: Refusal = self.decode(&self.whole(answer.into_body()).await?)?;

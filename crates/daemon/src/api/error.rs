@@ -12,6 +12,7 @@ use overlane_runtime::inbox::InboxError;
 use overlane_runtime::live::LiveError;
 use overlane_runtime::refs::{BadTicket, ReferenceError};
 use overlane_runtime::share::ShareError;
+use overlane_runtime::streams::StreamError;
 use overlane_runtime::{NodeError, SendError};
 
 use super::json::Json;
@@ -258,6 +259,9 @@ pub enum ApiError {
     /// A live message cannot be sent or received.
     #[error(transparent)]
     Live(LiveError),
+    /// A stream did not open, or a port cannot be exposed.
+    #[error(transparent)]
+    Stream(#[from] StreamError),
     /// The request has too many bytes or messages. None of it took effect.
     #[code("api/too_large", Rejected)]
     #[remedy = "split the batch, or use `{overlane} share FILE` for a large file"]
@@ -383,6 +387,7 @@ impl ApiError {
                 | Self::Node(NodeError::Closed)
                 | Self::Delivery(DeliveryError::Closed)
                 | Self::Groups(GroupsError::Closed)
+                | Self::Stream(StreamError::Closed)
                 | Self::Live(LiveError::Closed),
                 _,
             ) => StatusCode::SERVICE_UNAVAILABLE,
@@ -421,7 +426,7 @@ fn limit_status(code: &str) -> StatusCode {
         | ("group", "not_a_member")
         | ("share", "not_a_file")
         | ("link", "refused_by_peer") => StatusCode::FAILED_DEPENDENCY,
-        ("delivery", "refused") => StatusCode::FORBIDDEN,
+        ("delivery", "refused") | ("stream", "not_exposed" | "revoked") => StatusCode::FORBIDDEN,
         _ => StatusCode::CONFLICT,
     }
 }

@@ -28,6 +28,7 @@ mod dispatch;
 mod duration;
 mod embedded;
 mod error;
+mod exposures;
 mod extract;
 mod fatal_calls;
 mod format;
@@ -70,6 +71,7 @@ mod status;
 mod story;
 mod streams;
 mod tickets;
+mod tunnel;
 mod types;
 mod upload;
 mod urls;
@@ -101,6 +103,7 @@ pub use dashboard::routes::DashboardReport;
 pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport, OtherProtocolReport};
 pub use embedded::ServeApi;
 pub use error::ApiError;
+pub use exposures::{ExposeRequest, ExposureReport, UnexposeRequest, UnexposedReport};
 pub use fatal_calls::{FatalCallReport, FatalCallsReport};
 pub use gate::{Gate, GateError, token_of};
 pub use group_status::{
@@ -169,6 +172,7 @@ pub use state::live_activity::LiveActivityReport;
 pub use state::{OpenedStore, Renewal};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
 pub use tickets::{AdoptInvitationRequest, AdoptionReport, ExtendInvitationRequest};
+pub use tunnel::{ConnectReport, TunnelFrame, TunnelReader, TunnelWriter};
 pub use types::{
     AdmittedMessage, ArrivedReport, AttemptReport, BackupReport, BackupRequest, BoundReport,
     BoundsReport, BucketReport, Cause, DelegateeReport, DestinationRequest, DistributionReport,

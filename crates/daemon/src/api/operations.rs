@@ -378,6 +378,23 @@ declare_operations! {
     OPEN_OBJECT_SESSION: GET "/v1/objects", callers(AppSessions)
         => objects::open_object_session(Request) -> Written<objects::ObjectProtocols>;
 
+    // Byte streams.
+
+    /// Opens a byte stream to a port that a member exposes.
+    ///
+    /// It needs the headers `Connection: upgrade` and `Upgrade: overlane-stream/1`, and no `Origin`. It can fail with
+    /// `stream/offline`, `stream/not_exposed` or `stream/not_listening`.
+    #[openapi(reply("the request asked for no upgrade, so only the name was resolved"))]
+    #[openapi(status(101, "the connection now carries the stream's frames"))]
+    OPEN_STREAM: GET "/v1/connect", verbatim()
+        => tunnel::open_stream(Query<tunnel::ConnectParams>, Request) -> Written<ConnectReport>;
+
+    /// Lets members reach a TCP port of this machine. A repeat replaces the audience and the target.
+    EXPOSE_PORT: POST "/v1/expose" => exposures::expose_port(Json<ExposeRequest>) -> Json<ExposureReport>;
+
+    /// Closes an exposed port, and ends its streams.
+    UNEXPOSE_PORT: POST "/v1/unexpose" => exposures::unexpose_port(Json<UnexposeRequest>) -> Json<UnexposedReport>;
+
     // Contacts and applications.
 
     /// Lists the contacts and the blocked accounts.

@@ -118,6 +118,7 @@ pub(super) fn status(
         ticket_warnings: BTreeMap::new(),
         subscriptions: Vec::new(),
         group_problem_counts: BTreeMap::new(),
+        exposures: Vec::new(),
         live: None,
         live_activity: None,
     }

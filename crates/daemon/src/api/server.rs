@@ -123,6 +123,7 @@ impl LocalApi {
     /// The endpoint has no authentication. To prevent DNS rebinding, a listener on loopback answers
     /// only requests whose Host header names it.
     pub fn serve_metrics(&self, listener: TcpListener) {
+        protect_port(&self.daemon, &listener);
         let stopping = self.daemon.stopping.clone();
         let daemon = Arc::clone(&self.daemon);
         let metrics = move || handlers::metrics(Arc::clone(&daemon));
@@ -182,7 +183,15 @@ impl LocalApi {
     }
 }
 
+/// Keeps exposures away from a listener of the API, which takes callers on loopback for local ones.
+fn protect_port(daemon: &Daemon, listener: &TcpListener) {
+    if let Ok(address) = listener.local_addr() {
+        daemon.node.streams().protect_port(address.port());
+    }
+}
+
 fn serve_tcp(daemon: &Arc<Daemon>, listener: TcpListener, gate: Gate) {
+    protect_port(daemon, &listener);
     let stopping = daemon.stopping.clone();
     let guard = Guard {
         gate: Arc::new(gate),

@@ -80,6 +80,7 @@ impl Daemon {
             sql: sql.map(|it| SqlReport::new(it, has_failed)),
             udp_port: port.and_then(|it| it.number()),
             udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),
+            exposures: super::ExposureReport::all(&self.node),
             live: super::LiveReport::of(&self.node),
             live_activity: self.dashboard.live.report(&self.node),
             ..node

@@ -13,6 +13,7 @@ mod run;
 mod send;
 mod start;
 mod store;
+mod streams;
 mod values;
 
 use std::path::PathBuf;
@@ -42,6 +43,7 @@ use send::{SEND_HELP, TRANSACTION_HELP, class_name};
 use start::START_HELP;
 pub(super) use start::Start;
 pub(super) use store::Store;
+pub(super) use streams::{Connect, Expose};
 pub(super) use values::DAY_MS;
 use values::{number, one_of, real_path, seconds};
 
@@ -188,6 +190,28 @@ pub(super) enum Command {
         after_help = "Example: overlane fetch TICKET -o notes.txt\n         overlane fetch TICKET --wait 8h"
     )]
     Fetch(Fetch),
+    /// Let members reach a TCP port of this machine
+    ///
+    /// The port stays exposed after a restart, until `overlane unexpose`. A repeat replaces its audience and target.
+    /// Callers appear to the target as local to this machine.
+    #[command(
+        after_help = "Example: overlane expose 22 --to laptop\n         overlane expose 80 --tag support --target 192.168.1.20:80"
+    )]
+    Expose(Expose),
+    /// Close an exposed port, and end its streams
+    #[command(after_help = "Example: overlane unexpose 22")]
+    Unexpose {
+        /// The port that callers name
+        port: u16,
+    },
+    /// Connect to a port that a member exposes
+    ///
+    /// It joins standard input and output to the port, or with --listen forwards a local port. The exit code is 0 only
+    /// if both directions are complete.
+    #[command(
+        after_help = "Example: ssh -o ProxyCommand='overlane connect %h %p' shop\n         overlane connect shop 80 --listen 8080"
+    )]
+    Connect(Connect),
     /// Create, join, read and post to encrypted groups
     #[command(
         subcommand,

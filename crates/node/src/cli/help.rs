@@ -45,6 +45,7 @@ const ALL: &[Group] = &[
         ],
     ),
     ("Groups and files", &["group", "share", "fetch", "ref"]),
+    ("Ports", &["expose", "unexpose", "connect"]),
     (
         "Monitor",
         &[

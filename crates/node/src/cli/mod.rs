@@ -61,6 +61,7 @@ mod start;
 mod status;
 mod stop;
 mod store;
+mod streams;
 mod support;
 mod team;
 mod tickets;
@@ -162,6 +163,8 @@ fn run(
         Err(error) => return output.end(Err(error.into())),
     };
     output.overlane = invocation(global.home.as_deref());
+    // An error in JSON goes to standard output, where it would pass for the member's data.
+    output.json &= !matches!(&command, Command::Connect(args) if args.listen.is_none());
     if consumes_what_it_prints(&command) && !overlane_os::stdout_is_writable() {
         let message =
             "standard output is closed or read-only, so what this command prints would be lost";
@@ -228,6 +231,9 @@ fn run(
         Command::Events(_) => events::events(&home, &output),
         Command::Share(asked) => share::share(&home, &asked, &output),
         Command::Fetch(asked) => share::fetch(&home, &asked, &output),
+        Command::Expose(args) => streams::expose(&home, args, &output),
+        Command::Unexpose { port } => streams::unexpose(&home, port, &output),
+        Command::Connect(args) => streams::connect(&home, &args, &output),
         Command::Inbox(asked) => inbox::inbox(&home, &asked, &output),
         Command::Ref(asked) => refs::refs(&home, &asked, &output),
         Command::Group(asked) => groups::groups(&home, asked, &output).inspect_err(|failure| {
@@ -258,6 +264,7 @@ fn run(
 fn consumes_what_it_prints(command: &Command) -> bool {
     match command {
         Command::Recv(_) | Command::Request(_) => true,
+        Command::Connect(args) => args.listen.is_none(),
         Command::Group(args::Groups::Log(args)) => args.cursor_file.is_some(),
         _ => false,
     }
@@ -268,6 +275,7 @@ fn writes_data_to_stdout(command: &Command) -> bool {
         Command::Send(args) => args.receipt.path().is_some_and(files::is_standard),
         Command::Transaction(args) => args.receipt.path().is_some_and(files::is_standard),
         Command::SupportBundle { file } => files::is_standard(file),
+        Command::Connect(args) => args.listen.is_none(),
         _ => false,
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use overlane_daemon::api::{LinkReport, LiveReport, OpenedStore, StatusReport, operations as op};
+use overlane_daemon::api::{
+    LinkReport, LiveReport, OpenedStore, StatusReport, counted, operations as op,
+};
 use overlane_node::home::Home;
 
 use super::dials::is_linked;
@@ -69,6 +71,13 @@ fn in_words(home: &Home, report: &StatusReport, output: &Output) -> Text {
     }
     if let Some(delivery) = &report.delivery {
         text.line("").append(depths::summary(delivery));
+    }
+    if !report.exposures.is_empty() {
+        text.line("").line("exposed ports:");
+        for exposure in &report.exposures {
+            let streams = counted(exposure.streams, "open stream");
+            text.line(format_args!("  {}; {streams}", exposure.describe()));
+        }
     }
     if let Some(live) = &report.live {
         text.line("").append(live_summary(live));

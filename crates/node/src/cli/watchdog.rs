@@ -55,6 +55,7 @@ pub(super) fn arm(home: &Home, command: &Command) {
         Command::Run(_) | Command::Stop { .. } => return,
         Command::Send(args) if args.lines => args.reconnect.max(SILENCE_MAX),
         Command::Group(Groups::Post(args)) if args.lines => args.reconnect.max(SILENCE_MAX),
+        Command::Connect(_) => LONG_SILENCE_MAX,
         Command::Recv(args) if args.timeout.is_none() => LONG_SILENCE_MAX,
         Command::Group(Groups::Log(args)) if args.follow => LONG_SILENCE_MAX,
         Command::Events(_) | Command::Group(Groups::Who { follow: true, .. }) => LONG_SILENCE_MAX,

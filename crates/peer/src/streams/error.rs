@@ -45,7 +45,9 @@ pub enum StreamError {
     /// One of the two nodes has its maximum of streams.
     #[code("stream/full", RefusedByBound)]
     #[remedy = "close streams that are no longer used, and try again"]
-    #[error("too many streams: a node has at most {STREAMS_MAX}, and {PEER_STREAMS_MAX} to each member")]
+    #[error(
+        "too many streams: a node has at most {STREAMS_MAX}, and {PEER_STREAMS_MAX} to each member"
+    )]
     Full,
     /// The program at the other end has aborted the stream, or its connection has failed. Data may be missing.
     #[code("stream/reset", Unreachable)]
@@ -67,7 +69,9 @@ pub enum StreamError {
     #[code("stream/revoked", Rejected)]
     #[remedy = "check `{overlane} member list` and `{overlane} contact list`, and `overlane status` on the member that \
                 exposes the port"]
-    #[error("streams with {peer} are not allowed: a removal, a block or a change of the exposure has ended the access")]
+    #[error(
+        "streams with {peer} are not allowed: a removal, a block or a change of the exposure has ended the access"
+    )]
     Revoked {
         /// The other end.
         peer: Did,

@@ -43,8 +43,8 @@ pub use opening::OPEN_MS;
 pub use port::{Incoming, Listener, Stream, StreamPort};
 pub use session::LOST_MS;
 use session::Route;
-use table::{Entry, Table};
 pub use table::{BUFFERS_MAX_BYTES, PEER_STREAMS_MAX, STREAMS_MAX};
+use table::{Entry, Table};
 
 /// How often access is checked while there are streams. Asking covers every kind of change, also a program's own hooks.
 pub const CHECK_MS: u64 = 500;
@@ -96,7 +96,9 @@ fn close(table: &mut Table) {
         entry.pipe.fail(StreamError::Closed);
     }
     let listeners = std::mem::take(&mut table.listeners).into_values();
-    listeners.filter_map(|exposed| exposed.waker).for_each(Waker::wake);
+    listeners
+        .filter_map(|exposed| exposed.waker)
+        .for_each(Waker::wake);
 }
 
 #[doc(hidden)]
@@ -127,7 +129,10 @@ impl Peer {
         if self.is_suspended_for(peer) {
             return Err(StreamError::Suspended(self.did));
         }
-        let own_refusal = self.policies.gate().own_refusal(self.links().next().is_some());
+        let own_refusal = self
+            .policies
+            .gate()
+            .own_refusal(self.links().next().is_some());
         if self.policies.member(peer).is_err() || own_refusal == Some("overlay/removed") {
             return Err(StreamError::Revoked { peer });
         }
@@ -163,7 +168,11 @@ impl Peer {
         let mut failed = Vec::new();
         for (handle, entry) in &mut table.streams {
             entry.pipe.trim();
-            failed.extend(self.check_stream(entry, now_ms).err().map(|error| (*handle, error)));
+            failed.extend(
+                self.check_stream(entry, now_ms)
+                    .err()
+                    .map(|error| (*handle, error)),
+            );
         }
         for (handle, error) in failed {
             if let Some(pipe) = table.detach(handle, Some(Reason::Revoked)) {
@@ -189,22 +198,35 @@ impl Peer {
             self.check_streams(&mut table, now_ms);
         }
         let unknown = std::mem::take(&mut self.streams.unknown).into_iter();
-        let mut frames = Vec::from_iter(unknown.map(|(to, id)| (to, StreamFrame::Gone(id).to_body())));
+        let mut frames =
+            Vec::from_iter(unknown.map(|(to, id)| (to, StreamFrame::Gone(id).to_body())));
         for key in self.update_sessions(&mut table, now_ms) {
-            let last = table.end_session(key).into_iter().flat_map(|session| session.farewell(now_ms));
+            let last = table
+                .end_session(key)
+                .into_iter()
+                .flat_map(|session| session.farewell(now_ms));
             frames.extend(last.map(|frame| (key.0, frame)));
         }
         let without_session = table.attach_streams();
         frames.extend(table.poll_frames(now_ms));
-        let check_ms = (!table.streams.is_empty() && !table.is_closed).then_some(self.streams.check_ms);
-        let sessions_ms = table.sessions.values().map(|session| session.due_ms()).min();
+        let check_ms =
+            (!table.streams.is_empty() && !table.is_closed).then_some(self.streams.check_ms);
+        let sessions_ms = table
+            .sessions
+            .values()
+            .map(|session| session.due_ms())
+            .min();
         drop(table);
 
         self.begin_handshakes(&port, &without_session, now);
-        let pauses = self.streams.attempts.values().filter_map(|attempt| match attempt {
-            Attempt::PausedUntil(at_ms) => Some(*at_ms),
-            Attempt::Asked(..) => None,
-        });
+        let pauses = self
+            .streams
+            .attempts
+            .values()
+            .filter_map(|attempt| match attempt {
+                Attempt::PausedUntil(at_ms) => Some(*at_ms),
+                Attempt::Asked(..) => None,
+            });
         // A timer in the past would keep the caller's loop turning.
         let due_ms = pauses.chain(check_ms).chain(sessions_ms).min();
         self.streams.due_ms = due_ms.map(|due_ms| due_ms.max(now_ms + 1));
@@ -218,12 +240,17 @@ impl Peer {
     fn update_sessions(&self, table: &mut Table, now_ms: u64) -> Vec<(Did, SessionId)> {
         let mut ended = Vec::new();
         for (&(peer, id), session) in &mut table.sessions {
-            let route = self.route_own(peer, (None, None)).map(|(link, relay)| Route {
-                link,
-                is_relayed: relay.next_hop != peer,
-            });
+            let route = self
+                .route_own(peer, (None, None))
+                .map(|(link, relay)| Route {
+                    link,
+                    is_relayed: relay.next_hop != peer,
+                });
             session.set_route(route, now_ms);
-            if table.is_closed || now_ms >= session.ends_ms() || self.check_stream_peer(peer).is_err() {
+            if table.is_closed
+                || now_ms >= session.ends_ms()
+                || self.check_stream_peer(peer).is_err()
+            {
                 ended.push((peer, id));
             }
         }
@@ -246,7 +273,11 @@ impl Peer {
         let mut table = port.lock();
         self.streams.note_change();
         let (id, number, sealed) = match frame {
-            StreamFrame::Sealed { session, number, sealed } => (session, number, sealed),
+            StreamFrame::Sealed {
+                session,
+                number,
+                sealed,
+            } => (session, number, sealed),
             StreamFrame::Gone(id) => {
                 table.end_session((from, id));
                 return Ok(());
@@ -262,8 +293,12 @@ impl Peer {
         };
         let plain = session.open(number, sealed)?;
         if from != neighbour || !self.quota.has_direct_quota() {
-            let is_within = session.quota.take(slot_bytes(payload), now.steady_ms).is_ok();
-            self.quota.observe(payload.stream(), neighbour, !is_within, now);
+            let is_within = session
+                .quota
+                .take(slot_bytes(payload), now.steady_ms)
+                .is_ok();
+            self.quota
+                .observe(payload.stream(), neighbour, !is_within, now);
             if !is_within {
                 return Ok(());
             }
@@ -272,7 +307,10 @@ impl Peer {
         let parts = session.handle_packet(number, &plain, now.steady_ms)?;
         if replaces_others {
             // Its initiator has restarted, or has given the earlier session up.
-            let earlier = table.sessions_from(from).map(|(key, _)| key).find(|other| *other != key);
+            let earlier = table
+                .sessions_from(from)
+                .map(|(key, _)| key)
+                .find(|other| *other != key);
             earlier.and_then(|earlier| table.end_session(earlier));
         }
         let admits = |callers: &Callers| self.admits_caller(from)(callers);

@@ -48,15 +48,31 @@ impl Peer {
         }
     }
 
-    fn new_session(&self, peer: Did, keys: SessionKeys, second: &Second, is_initiator: bool, now: Now) -> Session {
+    fn new_session(
+        &self,
+        peer: Did,
+        keys: SessionKeys,
+        second: &Second,
+        is_initiator: bool,
+        now: Now,
+    ) -> Session {
         let quota = Meter::new(self.quota.relayed_limits(peer), now.steady_ms);
-        Session::new(SessionId::of(second), keys, peer, is_initiator, quota, now.steady_ms)
+        Session::new(
+            SessionId::of(second),
+            keys,
+            peer,
+            is_initiator,
+            quota,
+            now.steady_ms,
+        )
     }
 
     /// Begins a handshake with each of these members, unless one is under way or has just failed.
     pub(super) fn begin_handshakes(&mut self, port: &StreamPort, members: &[Did], now: Now) {
         let attempts = &mut self.streams.attempts;
-        attempts.retain(|_, attempt| !matches!(attempt, Attempt::PausedUntil(at_ms) if *at_ms <= now.steady_ms));
+        attempts.retain(
+            |_, attempt| !matches!(attempt, Attempt::PausedUntil(at_ms) if *at_ms <= now.steady_ms),
+        );
         for &peer in members {
             let attempts = &self.streams.attempts;
             if attempts.len() >= HANDSHAKES_MAX || attempts.contains_key(&peer) {
@@ -67,20 +83,24 @@ impl Peer {
                 self.give_up_opening(port, peer, &cause, now);
                 None
             });
-            self.streams.attempts.insert(peer, attempt.unwrap_or(paused));
+            self.streams
+                .attempts
+                .insert(peer, attempt.unwrap_or(paused));
         }
     }
 
     /// `None` while the member's key is being looked up.
     fn ask_for_session(&mut self, peer: Did, now: Now) -> Result<Option<Attempt>, String> {
-        self.check_send(peer, now).map_err(|error| error.to_string())?;
+        self.check_send(peer, now)
+            .map_err(|error| error.to_string())?;
         let Some(key) = self.sealing.sealing_key(peer, now.wall_ms) else {
             self.ask_key(peer, now).map_err(|error| error.to_string())?;
             return Ok(None);
         };
         let prologue = self.stream_prologue(self.did, peer);
         let secrets = self.account_secret().zip(self.draw_live_ephemeral());
-        let handshake = secrets.and_then(|(secret, ephemeral)| Handshake::start(&secret, &key, &prologue, ephemeral));
+        let handshake = secrets
+            .and_then(|(secret, ephemeral)| Handshake::start(&secret, &key, &prologue, ephemeral));
         let handshake = handshake.ok_or("no session can be opened with its key")?;
         let open = LiveHandshake::OpenStreams(*handshake.first()).to_bytes();
         let ring = self.ring.chord_mut().ok_or(RingError::NotJoined);
@@ -102,7 +122,8 @@ impl Peer {
         }
         port.lock().fail_opening(peer, |pipe| {
             let cause = cause.to_owned();
-            (now.steady_ms >= pipe.began_ms + PATIENCE_MS).then_some(StreamError::Offline { peer, cause })
+            (now.steady_ms >= pipe.began_ms + PATIENCE_MS)
+                .then_some(StreamError::Offline { peer, cause })
         });
     }
 
@@ -117,7 +138,8 @@ impl Peer {
             return false;
         };
         let mut attempts = self.streams.attempts.iter_mut();
-        let found = attempts.find(|(_, attempt)| matches!(attempt, Attempt::Asked(asked, _) if *asked == request));
+        let found = attempts
+            .find(|(_, attempt)| matches!(attempt, Attempt::Asked(asked, _) if *asked == request));
         let Some((&peer, attempt)) = found else {
             return false;
         };
@@ -127,18 +149,21 @@ impl Peer {
         };
         self.streams.note_change();
         let refuse = |error_of: &dyn Fn(u16) -> StreamError| {
-            port.lock().fail_opening(peer, |pipe| Some(error_of(pipe.port)));
+            port.lock()
+                .fail_opening(peer, |pipe| Some(error_of(pipe.port)));
         };
         match result {
-            Ok(RingAnswer::Answered(bytes)) => match self.finish_session(peer, handshake, bytes, now) {
-                Some(session) => {
-                    self.streams.attempts.remove(&peer);
-                    if !port.lock().add_session(session) {
-                        refuse(&|_| StreamError::Full);
+            Ok(RingAnswer::Answered(bytes)) => {
+                match self.finish_session(peer, handshake, bytes, now) {
+                    Some(session) => {
+                        self.streams.attempts.remove(&peer);
+                        if !port.lock().add_session(session) {
+                            refuse(&|_| StreamError::Full);
+                        }
                     }
+                    None => self.give_up_opening(&port, peer, "its handshake is invalid", now),
                 }
-                None => self.give_up_opening(&port, peer, "its handshake is invalid", now),
-            },
+            }
             Ok(_) => self.give_up_opening(&port, peer, "its handshake is invalid", now),
             Err(RingError::Declined { code, .. }) => match code.as_str() {
                 "stream/not_exposed" => refuse(&|port| StreamError::NotExposed { peer, port }),
@@ -153,7 +178,13 @@ impl Peer {
         true
     }
 
-    fn finish_session(&self, peer: Did, handshake: Handshake, answer: &[u8], now: Now) -> Option<Session> {
+    fn finish_session(
+        &self,
+        peer: Did,
+        handshake: Handshake,
+        answer: &[u8],
+        now: Now,
+    ) -> Option<Session> {
         let LiveHandshake::Accept(second) = LiveHandshake::from_bytes(answer).ok()? else {
             return None;
         };
@@ -162,7 +193,12 @@ impl Peer {
     }
 
     /// Answers an admitted ring request if it asks for a session of streams, and returns whether it did.
-    pub(crate) fn take_stream_open(&mut self, (from, via, id): Requester, bytes: &[u8], now: Now) -> bool {
+    pub(crate) fn take_stream_open(
+        &mut self,
+        (from, via, id): Requester,
+        bytes: &[u8],
+        now: Now,
+    ) -> bool {
         let Ok(LiveHandshake::OpenStreams(first)) = LiveHandshake::from_bytes(bytes) else {
             return false;
         };
@@ -181,7 +217,13 @@ impl Peer {
     }
 
     /// Returns the answer, or the code with which to decline.
-    fn accept_session(&mut self, port: &StreamPort, from: Did, first: &First, now: Now) -> Result<Second, &'static str> {
+    fn accept_session(
+        &mut self,
+        port: &StreamPort,
+        from: Did,
+        first: &First,
+        now: Now,
+    ) -> Result<Second, &'static str> {
         if self.is_suspended_for(from) {
             return Err(StreamError::Suspended(self.did).code());
         }
@@ -189,7 +231,12 @@ impl Peer {
             return Err(StreamError::Closed.code());
         }
         let admits = self.admits_caller(from);
-        if !port.lock().listeners.values().any(|exposed| admits(&exposed.callers)) {
+        if !port
+            .lock()
+            .listeners
+            .values()
+            .any(|exposed| admits(&exposed.callers))
+        {
             return Err("stream/not_exposed");
         }
         let Some(key) = self.sealing.sealing_key(from, now.wall_ms) else {
@@ -206,11 +253,16 @@ impl Peer {
 
         let mut table = port.lock();
         // A caller has one handshake at a time. Its open streams stay until the new session has proved itself.
-        let unused = table.sessions_from(from).find(|(_, session)| !session.is_confirmed());
+        let unused = table
+            .sessions_from(from)
+            .find(|(_, session)| !session.is_confirmed());
         if let Some((key, _)) = unused {
             table.end_session(key);
         }
         self.streams.note_change();
-        table.add_session(session).then_some(second).ok_or(StreamError::Full.code())
+        table
+            .add_session(session)
+            .then_some(second)
+            .ok_or(StreamError::Full.code())
     }
 }

@@ -243,7 +243,9 @@ impl Pipe {
                 Stage::Unasked | Stage::Accepted => true,
                 Stage::Asked | Stage::Offered => false,
                 Stage::Open => {
-                    !self.unsent.is_empty() || self.ending == Ending::Requested || self.owes_credit()
+                    !self.unsent.is_empty()
+                        || self.ending == Ending::Requested
+                        || self.owes_credit()
                 }
             }
     }
@@ -255,7 +257,8 @@ impl Pipe {
         }
         if now_ms - self.measured.0 <= 2 * round_trip_ms {
             // The quarter leaves some for the streams that come later.
-            let step = (self.credit_bytes.min(*spare_bytes / 4)).min(CREDIT_MAX_BYTES - self.credit_bytes);
+            let step =
+                (self.credit_bytes.min(*spare_bytes / 4)).min(CREDIT_MAX_BYTES - self.credit_bytes);
             self.credit_bytes += step;
             *spare_bytes -= step;
         }

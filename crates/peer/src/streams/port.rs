@@ -63,7 +63,8 @@ impl StreamPort {
             return Err(StreamError::Closed);
         }
         if table.listeners.contains_key(&number) {
-            let cause = format!("port {number} is exposed already, or has a listener in this program");
+            let cause =
+                format!("port {number} is exposed already, or has a listener in this program");
             return Err(StreamError::Invalid(cause));
         }
         let id = table.new_handle();
@@ -86,7 +87,10 @@ impl StreamPort {
     /// The bytes that are unread, unsent or unacknowledged.
     pub fn buffered_bytes(&self) -> usize {
         let table = self.lock();
-        let streams = table.streams.values().map(|entry| entry.pipe.buffered_bytes());
+        let streams = table
+            .streams
+            .values()
+            .map(|entry| entry.pipe.buffered_bytes());
         let sessions = table.sessions.values().map(|session| session.held_bytes());
         streams.chain(sessions).sum()
     }
@@ -108,7 +112,11 @@ impl Stream {
         self.peer
     }
 
-    fn with_pipe<T>(&self, table: &mut Table, act: impl FnOnce(&mut Pipe) -> Polled<T>) -> Polled<T> {
+    fn with_pipe<T>(
+        &self,
+        table: &mut Table,
+        act: impl FnOnce(&mut Pipe) -> Polled<T>,
+    ) -> Polled<T> {
         let Some(entry) = table.streams.get_mut(&self.handle) else {
             return Poll::Ready(Err(StreamError::Closed));
         };
@@ -128,14 +136,18 @@ impl Stream {
 
     /// Reads bytes. 0 means that the other end has shut down, and that all its bytes have been read.
     pub fn poll_read(&self, context: &Context<'_>, buffer: &mut [u8]) -> Polled<usize> {
-        self.with_pipe(&mut self.port.lock(), |pipe| pipe.poll_read(context, buffer))
+        self.with_pipe(&mut self.port.lock(), |pipe| {
+            pipe.poll_read(context, buffer)
+        })
     }
 
     /// Writes as many bytes as the other end has room for.
     pub fn poll_write(&self, context: &Context<'_>, bytes: &[u8]) -> Polled<usize> {
         let mut table = self.port.lock();
         let spare_bytes = table.spare_bytes() / 4;
-        self.with_pipe(&mut table, |pipe| pipe.poll_write(context, bytes, spare_bytes))
+        self.with_pipe(&mut table, |pipe| {
+            pipe.poll_write(context, bytes, spare_bytes)
+        })
     }
 
     /// Ends this direction. Ready once the other node has all of it.
@@ -220,7 +232,10 @@ impl Listener {
     /// The number of its open streams.
     pub fn streams(&self) -> usize {
         let table = self.port.lock();
-        let entries = table.streams.values().filter(|entry| entry.session.is_some());
+        let entries = table
+            .streams
+            .values()
+            .filter(|entry| entry.session.is_some());
         let listeners = entries.filter_map(|entry| entry.admitted.as_ref());
         listeners.filter(|(id, _)| *id == self.id).count()
     }
@@ -230,7 +245,10 @@ impl Listener {
         let callers = Arc::new(callers);
         let mut guard = self.port.lock();
         let table = &mut *guard;
-        let streams = table.streams.values_mut().filter_map(|entry| entry.admitted.as_mut());
+        let streams = table
+            .streams
+            .values_mut()
+            .filter_map(|entry| entry.admitted.as_mut());
         let streams = streams.map(|(id, callers)| (*id, callers));
         let listeners = table.listeners.values_mut();
         let listeners = listeners.map(|exposed| (exposed.id, &mut exposed.callers));
@@ -244,7 +262,10 @@ impl Listener {
     /// Frees the port, and refuses the callers that wait.
     pub fn close(&self) {
         let mut table = self.port.lock();
-        if table.listeners.get(&self.number).is_some_and(|exposed| exposed.id == self.id)
+        if table
+            .listeners
+            .get(&self.number)
+            .is_some_and(|exposed| exposed.id == self.id)
             && let Some(exposed) = table.listeners.remove(&self.number)
         {
             for handle in exposed.backlog {

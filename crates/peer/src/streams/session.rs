@@ -160,7 +160,12 @@ impl Session {
     }
 
     pub(super) fn ends_ms(&self) -> u64 {
-        LOST_MS + if self.is_idle() { self.used_ms } else { self.heard_ms }
+        LOST_MS
+            + if self.is_idle() {
+                self.used_ms
+            } else {
+                self.heard_ms
+            }
     }
 
     pub(super) fn due_ms(&self) -> u64 {
@@ -251,8 +256,12 @@ impl Session {
 
     /// The last frames of a session that this node ends.
     pub(super) fn farewell(mut self, now_ms: u64) -> impl Iterator<Item = Vec<u8>> {
-        let ack = self.ack_ms.is_some().then(|| self.seal(None, false, now_ms));
-        ack.into_iter().chain([StreamFrame::Gone(self.id).to_body()])
+        let ack = self
+            .ack_ms
+            .is_some()
+            .then(|| self.seal(None, false, now_ms));
+        ack.into_iter()
+            .chain([StreamFrame::Gone(self.id).to_body()])
     }
 
     fn seal(&mut self, flight: Option<usize>, wants_ack: bool, now_ms: u64) -> Vec<u8> {
@@ -275,7 +284,11 @@ impl Session {
         frame.to_body()
     }
 
-    pub(super) fn open(&self, number: u64, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, SessionRefusal> {
+    pub(super) fn open(
+        &self,
+        number: u64,
+        sealed: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, SessionRefusal> {
         if number < self.seen {
             // It has been repeated, or overtaken on a newer route.
             return Err(SessionRefusal::Unknown(self.id));
@@ -335,7 +348,8 @@ impl Session {
             self.window.handle_ack(sample, now_ms);
         }
         let first = self.flights.front();
-        let is_lost = self.transmitted > 0 && first.is_some_and(|flight| flight.number < packet.seen);
+        let is_lost =
+            self.transmitted > 0 && first.is_some_and(|flight| flight.number < packet.seen);
         if is_lost {
             self.transmitted = 0;
             self.load_bytes = 0;

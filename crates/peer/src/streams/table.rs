@@ -91,13 +91,16 @@ impl Table {
     pub(super) fn spare_bytes(&self) -> usize {
         let streams = self.streams.values().map(|entry| entry.pipe.extra_bytes());
         let sessions = self.sessions.values();
-        let sessions = sessions.map(|session| session.held_bytes().saturating_sub(SESSION_SHARE_BYTES));
+        let sessions =
+            sessions.map(|session| session.held_bytes().saturating_sub(SESSION_SHARE_BYTES));
         SHARED_BYTES.saturating_sub(streams.chain(sessions).sum())
     }
 
     pub(super) fn has_room(&self, peer: Did, is_incoming: bool) -> bool {
-        let alike = |entry: &&Entry| entry.pipe.peer == peer && entry.admitted.is_some() == is_incoming;
-        self.streams.len() < STREAMS_MAX && self.streams.values().filter(alike).count() < PEER_STREAMS_MAX
+        let alike =
+            |entry: &&Entry| entry.pipe.peer == peer && entry.admitted.is_some() == is_incoming;
+        self.streams.len() < STREAMS_MAX
+            && self.streams.values().filter(alike).count() < PEER_STREAMS_MAX
     }
 
     /// Takes a stream out of its session. With a reason, the other end is told.
@@ -108,7 +111,9 @@ impl Table {
         {
             session.streams.remove(&entry.pipe.id);
             if !entry.pipe.is_settled() {
-                session.resets.extend(reason.map(|reason| (entry.pipe.id, reason)));
+                session
+                    .resets
+                    .extend(reason.map(|reason| (entry.pipe.id, reason)));
             }
         }
         Some(&mut entry.pipe)
@@ -124,7 +129,10 @@ impl Table {
     /// Adds a session, in place of the longest idle one if need be. Returns whether there was room.
     pub(super) fn add_session(&mut self, session: Session) -> bool {
         if self.sessions.len() >= SESSIONS_MAX {
-            let idle = self.sessions.iter().filter(|(_, session)| session.is_idle());
+            let idle = self
+                .sessions
+                .iter()
+                .filter(|(_, session)| session.is_idle());
             let Some((&key, _)) = idle.min_by_key(|(_, session)| session.used_ms) else {
                 return false;
             };
@@ -179,7 +187,11 @@ impl Table {
     }
 
     /// Fails the streams to `peer` that have had no answer, with the error that `error_of` gives for each.
-    pub(super) fn fail_opening(&mut self, peer: Did, error_of: impl Fn(&Pipe) -> Option<StreamError>) {
+    pub(super) fn fail_opening(
+        &mut self,
+        peer: Did,
+        error_of: impl Fn(&Pipe) -> Option<StreamError>,
+    ) {
         for handle in Vec::from_iter(self.streams.keys().copied()) {
             let pipe = self.streams.get(&handle).map(|entry| &entry.pipe);
             let opening = pipe.filter(|pipe| pipe.peer == peer && pipe.is_opening());
@@ -201,7 +213,10 @@ impl Table {
     ) -> Option<()> {
         let session = self.sessions.get(&key)?;
         for handle in session.streams.values() {
-            self.streams.get_mut(handle)?.pipe.handle_ack(session.acked());
+            self.streams
+                .get_mut(handle)?
+                .pipe
+                .handle_ack(session.acked());
         }
         for Part { stream, action } in parts {
             let session = self.sessions.get(&key)?;
@@ -217,7 +232,10 @@ impl Table {
                 }
                 (None, Action::Open(port)) if !session.is_initiator => {
                     if let Err(reason) = self.offer(key, stream, port, &admits, now_ms) {
-                        self.sessions.get_mut(&key)?.resets.push_back((stream, reason));
+                        self.sessions
+                            .get_mut(&key)?
+                            .resets
+                            .push_back((stream, reason));
                     }
                 }
                 // The part has crossed this node's reset.
@@ -269,7 +287,9 @@ impl Table {
             for handle in session.streams.values() {
                 session.used_ms = now_ms;
                 if let Some(entry) = self.streams.get_mut(handle) {
-                    entry.pipe.grow_credit(round_trip_ms, &mut spare_bytes, now_ms);
+                    entry
+                        .pipe
+                        .grow_credit(round_trip_ms, &mut spare_bytes, now_ms);
                 }
             }
             loop {
@@ -290,7 +310,11 @@ impl Table {
                 };
                 frames.push((session.peer, frame));
             }
-            frames.extend(session.poll_control(now_ms).map(|frame| (session.peer, frame)));
+            frames.extend(
+                session
+                    .poll_control(now_ms)
+                    .map(|frame| (session.peer, frame)),
+            );
         }
         frames
     }
@@ -311,11 +335,16 @@ fn fill(session: &mut Session, streams: &mut OrderedMap<u64, Entry>, room: usize
             let pipe = &streams.get(handle)?.pipe;
             pipe.has_part().then_some((pipe.turn, *handle))
         });
-        let Some(entry) = waiting.min().and_then(|(_, handle)| streams.get_mut(&handle)) else {
+        let Some(entry) = waiting
+            .min()
+            .and_then(|(_, handle)| streams.get_mut(&handle))
+        else {
             break;
         };
         let before = writer.as_bytes().len();
-        entry.pipe.write_parts(&mut writer, room - before, session.next_position());
+        entry
+            .pipe
+            .write_parts(&mut writer, room - before, session.next_position());
         session.turn = session.turn.max(entry.pipe.turn);
         entry.pipe.turn = session.turn + (writer.as_bytes().len() - before) as u64;
     }

@@ -141,7 +141,8 @@ impl Window {
             let jitter_ms = (self.round.longest_ms - quickest.round_trip_ms).min(base_ms);
             let target_ms = base_ms + QUEUE_MS + jitter_ms / 2;
             // Two more frames allow for the time that a frame takes to cross each hop.
-            let fitting = load_bytes * target_ms / quickest.round_trip_ms.max(1) + 2 * self.frame_bytes();
+            let fitting =
+                load_bytes * target_ms / quickest.round_trip_ms.max(1) + 2 * self.frame_bytes();
             // The samples are a round old, so a full step would overshoot.
             let next = (self.bytes + fitting.min(2 * self.bytes)) / 2;
             self.bytes = next.clamp(WINDOW_MIN_BYTES, WINDOW_MAX_BYTES);
@@ -149,7 +150,8 @@ impl Window {
         self.is_starting |= self.round.longest_ms <= base_ms + QUEUE_MS / 2;
         self.rounds += 1;
         if self.rounds >= DRAIN_EVERY_ROUNDS && now_ms >= self.drained_ms + DRAIN_EVERY_MS {
-            let path_bytes = self.round.acked_bytes * base_ms / (now_ms - self.round.began_ms).max(1);
+            let path_bytes =
+                self.round.acked_bytes * base_ms / (now_ms - self.round.began_ms).max(1);
             let drain_bytes = (path_bytes * 3 / 4).min(self.bytes);
             self.drain_bytes = Some(drain_bytes.max(FRAME_MIN_BYTES));
         }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::{Group, GroupId, GroupsError, PAGE_MAX, PostView};
 use crate::runtime::GroupWatch;
-use crate::streams::UntilError;
+use crate::until_error::UntilError;
 
 /// A group's posts, from [`Group::follow`]. As a [`Stream`], it ends after its first error.
 pub struct Follow {

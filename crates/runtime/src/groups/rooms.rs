@@ -1,19 +1,16 @@
 //! A group's live messages and presence.
 
 use std::future::poll_fn;
-use std::sync::Arc;
-use std::task::{Wake, Waker};
 
 use overlane_core::Did;
 use overlane_peer::live::{Channel, LiveError};
-use tokio::sync::mpsc::WeakUnboundedSender;
 
 use super::Group;
 use crate::Node;
 use crate::deadline::bounded;
 use crate::live::{LiveListener, Presence};
 use crate::runtime::Posted;
-use crate::streams::UntilError;
+use crate::until_error::UntilError;
 
 impl Group {
     /// Sends [live messages](crate::live) to the members that listen in a namespace now, and listens to them.
@@ -157,21 +154,6 @@ impl GroupLive {
             group: self.group.id,
             namespace: &self.namespace,
             grant: self.group.node.grant(),
-        }
-    }
-}
-
-/// Asks the driver for a turn when a room has changed, and does not keep it alive.
-pub(crate) fn driver_waker(posts: WeakUnboundedSender<Posted>) -> Waker {
-    Arc::new(DriverWaker(posts)).into()
-}
-
-struct DriverWaker(WeakUnboundedSender<Posted>);
-
-impl Wake for DriverWaker {
-    fn wake(self: Arc<Self>) {
-        if let Some(posts) = self.0.upgrade() {
-            let _ = posts.send(Posted::Live);
         }
     }
 }

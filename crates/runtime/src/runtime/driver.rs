@@ -98,6 +98,8 @@ pub(crate) enum Posted {
     Dial(String, Dial),
     /// The port of live messages has work. At most one of these is in the channel.
     Live,
+    /// The same for the port of streams.
+    Streams,
 }
 
 /// The caller of a send, and the permit that it holds until the result.
@@ -582,6 +584,7 @@ impl Driver {
             }
             Posted::Cancel(id) => self.host.peer_mut().cancel(id, now),
             Posted::Live => self.host.peer_mut().handle_live(now),
+            Posted::Streams => self.host.peer_mut().handle_streams(now),
             Posted::Dial(source, dial) => self.host.handle_dial(&source, dial, now),
         }
     }

@@ -63,6 +63,7 @@ use crate::node::{Node, Parts};
 use crate::permits::SendPermits;
 use crate::refs::Shared;
 use crate::store_times::StoreWatch;
+use crate::streams::Exposures;
 use crate::watch::WatchPublisher;
 
 pub(crate) use clock::Clock;
@@ -97,6 +98,7 @@ use references::ReferenceWaiters;
 use spares::SpareDriver;
 use stores::Stores;
 use verify::CryptoPool;
+use weak_driver::driver_waker;
 use worker::StoreWorkers;
 
 /// The capacity of the command channel. Further callers wait.
@@ -277,6 +279,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         state.start(spares.published.clone(), clock.now());
     }
     let observer = Observer::default();
+    let listening_at = listener.as_ref().map(|(_, address)| *address);
     let (stop_listening, url) = match listener {
         Some((listener, address)) => {
             let router =
@@ -323,7 +326,14 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let groups = stores.groups.clone();
     let (publisher, watches) = WatchPublisher::new(host.peer());
     let live = host.peer().live().clone();
-    live.wake_rooms_with(crate::groups::driver_waker(posts.downgrade()));
+    live.wake_rooms_with(driver_waker(posts.downgrade(), || Posted::Live));
+    let streams = host.peer_mut().streams().clone();
+    streams.wake_with(driver_waker(posts.downgrade(), || Posted::Streams));
+    let config = builder
+        .home_settings
+        .as_ref()
+        .map(|settings| &settings.config);
+    let exposures = Exposures::start(streams, contacts.home().cloned(), config, listening_at);
     let mut driver = Driver {
         host,
         publisher,
@@ -407,6 +417,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         permits: SendPermits::new(limits.sends_max_bytes),
         next_send: AtomicU64::new(0),
         live,
+        exposures,
         messages,
         queues,
         events,

@@ -1,10 +1,13 @@
 //! Sends commands to the driver from tasks that must not keep the node alive.
 
+use std::sync::Arc;
+use std::task::{Wake, Waker};
+
 use overlane_host::Host;
 use overlane_peer::Now;
 use tokio::sync::{mpsc, oneshot};
 
-use super::Command;
+use super::{Command, Posted};
 
 /// A weak end of the driver's channel. Its methods return `None` if the driver has ended.
 #[derive(Debug, Clone)]
@@ -51,5 +54,23 @@ impl WeakDriver {
         self.post(|host, now| drop(reply.send(call(host, now))))
             .await?;
         answer.await.ok()
+    }
+}
+
+/// Asks the driver for a turn when a port has work, and does not keep it alive.
+pub(super) fn driver_waker(
+    posts: mpsc::WeakUnboundedSender<Posted>,
+    work: fn() -> Posted,
+) -> Waker {
+    Arc::new(DriverWaker(posts, work)).into()
+}
+
+struct DriverWaker(mpsc::WeakUnboundedSender<Posted>, fn() -> Posted);
+
+impl Wake for DriverWaker {
+    fn wake(self: Arc<Self>) {
+        if let Some(posts) = self.0.upgrade() {
+            let _ = posts.send(self.1());
+        }
     }
 }

@@ -11,6 +11,7 @@
 mod access;
 mod consumers;
 mod delivery;
+mod exposures;
 mod fleet;
 mod gather;
 mod groups;
@@ -190,6 +191,7 @@ const CHECKS: &[(&str, Check)] = &[
             .collect()
     }),
     ("members", fleet::steps),
+    ("exposed ports", exposures::steps),
     ("access", access::steps),
 ];
 

@@ -11,7 +11,8 @@ import { allNames, bytes, clock, command, count, did, isContact, isOwn, label, n
  * @typedef {{ did: string, name: string | null, tags: string[], blocked: boolean }} Contact
  * @typedef {{ accept: string, contacts: Contact[] }} Contacts
  * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null, subscriptions?: Subscription[] }
- *   & import("./live.js").LiveStatus} Status
+ *   & { exposures?: Exposure[] } & import("./live.js").LiveStatus} Status
+ * @typedef {{ port: number, to: string[], tags: string[], admins: boolean, target: string, streams: number, problem: string | null }} Exposure
  * @typedef {{ step: string, severity: string, finding: string, found: string, meaning?: string, next?: string }} Check
  * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null, file_name?: string }} Received
  * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
@@ -138,6 +139,16 @@ function share({ number: id, state, reason, holders, file }) {
   ]);
 }
 
+/** @param {Exposure} exposed */
+function exposure({ port, to, tags, admins, target, streams, problem }) {
+  const audience = [...to, ...tags.map((tag) => `the tag ${tag}`), ...(admins ? ["the administrators"] : [])];
+  return item([
+    el("p", {}, el("strong", {}, `Port ${port}`), ` leads to ${target}`),
+    detail(["For ", peerText(audience.join(", ")), `; ${count(streams, "open stream", "open streams")}`]),
+    problem && el("p", { class: "bad" }, problem),
+  ]);
+}
+
 /** @type {(contacts: Contact[], linked: Set<string>, removed: Set<string>, published: Set<string>) => unknown} */
 function contactList(contacts, linked, removed, published) {
   const search = /** @type {HTMLInputElement} */ (byId("contact-search"));
@@ -193,6 +204,8 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
   show("contact-names", allNames().map((value) => el("option", { value })));
   show("contacts", accept === "contacts" && el("p", { class: "help" }, "This node accepts messages only from contacts."),
     contactList(people, linked, removed, published));
+  byId("exposed").hidden = !status.exposures;
+  show("exposures", list((status.exposures ?? []).map(exposure), "No port is exposed."));
   show("unread-title", "Unread messages", received > parked && ` (${number(received - parked)})`);
   show("pending-title", "Pending messages", outbox > 0 && ` (${number(outbox)})`);
   await Promise.all([

@@ -114,6 +114,9 @@ pub struct StatusReport {
     /// How many groups or subscriptions have each kind of problem that `GET /v1/health` describes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub group_problem_counts: BTreeMap<String, u64>,
+    /// The exposed ports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exposures: Vec<crate::api::ExposureReport>,
     /// The live messages, if there have been any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<LiveReport>,

@@ -28,6 +28,10 @@ pub(in crate::cli) enum CliCode {
     #[remedy = "use a free port on an address that this machine has, as in `{overlane} run --set \
                 api.listen=127.0.0.1:7491`"]
     ApiListen,
+    /// `connect` cannot listen on its address, or its local connection, input or output has failed.
+    #[code("cli/connect_local", Usage)]
+    #[remedy = "choose a free port, as in `{overlane} connect NAME PORT --listen 8081`, or check the program at the local end"]
+    ConnectLocal,
     /// The next message is binary and too large to print on a terminal.
     #[code("cli/binary_body", Usage)]
     #[remedy = "save it: `{overlane} recv --count 1 --save DIR`"]

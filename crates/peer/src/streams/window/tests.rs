@@ -158,6 +158,9 @@ fn the_window_follows_a_path_that_changes_without_notice() {
         sender.run(line, 15_000);
         let outcome = sender.run(line, 20_000);
         assert!(outcome.percent >= 90, "{line:?}: {outcome:?}");
-        assert!(outcome.queue_ms <= 100 + 2 * line.round_trip_ms, "{line:?}: {outcome:?}");
+        assert!(
+            outcome.queue_ms <= 100 + 2 * line.round_trip_ms,
+            "{line:?}: {outcome:?}"
+        );
     }
 }
