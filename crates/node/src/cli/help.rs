@@ -48,6 +48,7 @@ const ALL: &[Group] = &[
         "Groups and files",
         &["group", "table", "share", "fetch", "ref"],
     ),
+    ("Ports", &["expose", "unexpose", "connect"]),
     (
         "Monitor",
         &[

@@ -23,7 +23,7 @@ use super::{
 use crate::contacts::ContactList;
 use crate::node::Node;
 use crate::runtime::GroupWatch;
-use crate::streams::UntilError;
+use crate::until_error::UntilError;
 
 /// The memory in which a handle keeps the results of [`Table::get`]. At the limit, it forgets them all.
 const CACHE_MAX_BYTES: usize = 4 << 20;

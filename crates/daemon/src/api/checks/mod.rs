@@ -11,6 +11,7 @@
 mod access;
 mod consumers;
 mod delivery;
+mod exposures;
 mod fleet;
 mod gather;
 mod governance;
@@ -194,6 +195,7 @@ const CHECKS: &[(&str, Check)] = &[
     }),
     ("members", fleet::steps),
     ("governance", |facts| if_running(facts, governance::step)),
+    ("exposed ports", exposures::steps),
     ("access", access::steps),
 ];
 
