@@ -54,9 +54,11 @@ pub struct ReplaceMemberRequest {
     /// How long the new ticket is valid: 7 days by default, at most 365.
     #[serde(default, deserialize_with = "super::duration::optional_millis")]
     pub lifetime_ms: Option<u64>,
-    /// Where the new machine reaches this one; those of `GET /v1/urls` by default.
+    /// Where the new machine reaches this one or a server, as for an invitation.
     #[serde(default)]
     pub urls: Vec<String>,
+    /// The URL at which the new machine will answer as a server.
+    pub server: Option<String>,
 }
 
 /// The ticket for a member's new machine, and what the old one leaves behind.
@@ -122,6 +124,7 @@ pub(super) async fn replace_member(
         .lifetime_ms
         .map_or(options.lifetime, Duration::from_millis);
     options.urls = asked.urls;
+    options.server = super::overlay::server_url(asked.server.as_deref())?;
     // A URL is advertised in the configuration file.
     let _editing = daemon.editing.lock().await;
     let members = daemon.node.members();

@@ -479,6 +479,11 @@ pub(super) async fn show_overlay(daemon: Shared, params: OverlayParams) -> Answe
     Ok(report)
 }
 
+pub(super) fn server_url(given: Option<&str>) -> Result<Option<String>, ApiError> {
+    let url = given.map(peer_url).transpose();
+    url.map_err(|cause| ApiError::BadPeerUrl { cause })
+}
+
 pub(super) async fn invite_member(daemon: Shared, request: InviteRequest) -> Answer<InviteReport> {
     let mut options = InviteOptions::default();
     let lifetime = request.lifetime_ms.map(Duration::from_millis);
@@ -488,8 +493,7 @@ pub(super) async fn invite_member(daemon: Shared, request: InviteRequest) -> Ans
     options.shared = request.shared.unwrap_or_default();
     options.confined = request.confined.unwrap_or_default();
     options.tags = request.tags;
-    let server = request.server.as_deref().map(peer_url).transpose();
-    options.server = server.map_err(|cause| ApiError::BadPeerUrl { cause })?;
+    options.server = server_url(request.server.as_deref())?;
     // A URL is advertised in the configuration file.
     let _editing = daemon.editing.lock().await;
     let invitation = daemon.node.invite(options).await?;

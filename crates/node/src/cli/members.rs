@@ -58,6 +58,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             member,
             keep_ticket,
             url,
+            server,
             expires,
         } => {
             let asked = ReplaceMemberRequest {
@@ -66,6 +67,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                 lifetime_ms: expires
                     .map(|lifetime| lifetime.as_millis().try_into().unwrap_or(u64::MAX)),
                 urls: url.clone(),
+                server: server.clone(),
             };
             directory::replace(home, &asked, output)?;
         }

@@ -97,7 +97,7 @@ impl Members {
     }
 
     /// [Removes](Self::remove) a member, and issues a ticket with its name, tags and confinement. Members follow the
-    /// name to the machine that joins with it. Only the lifetime and the URLs of `options` count. With
+    /// name to the machine that joins with it. Only the lifetime, URLs and server of `options` count. With
     /// `keeps_invitation`, the ticket that admitted the member stays valid for others.
     ///
     /// # Cancel safety

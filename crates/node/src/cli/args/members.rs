@@ -96,6 +96,9 @@ pub(in crate::cli) enum Member {
         /// The URL at which the new machine reaches this node, as for `invite`; repeatable
         #[arg(long, value_name = "URL")]
         url: Vec<String>,
+        /// The new machine is a server that will answer at this URL, as for `invite`
+        #[arg(long, value_name = "URL", conflicts_with = "url")]
+        server: Option<String>,
         /// How long the ticket is valid, such as 30m; at most 365d [default: 7d]
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         expires: Option<Duration>,
