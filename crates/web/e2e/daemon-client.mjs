@@ -360,6 +360,24 @@ test("the daemon's wait for a sync does not count as silence", LIMIT, async (t) 
   assert.deepEqual((await lunch.readAfter(undefined, { from: "now" })).posts, []);
 });
 
+test("a table has values, a marker and changes", LIMIT, async (t) => {
+  const node = await open(join(root, "table"));
+  t.after(() => node.close());
+  const prices = await node.createTable("prices"), events = prices.watch("47");
+  await Promise.all([prices.put("4711", "old"), prices.putBatch(new Map([["4711", "4.50"], ["empty", ""]])), prices.put("logo", BINARY)]);
+  assert.deepEqual((await (await node.table("prices")).list()).entries.map(({ key }) => key), ["4711", "empty", "logo"]);
+  assert.deepEqual((await prices.get("logo")).entry?.value, new Uint8Array(BINARY));
+  const next = async () => {
+    const { value: event } = await events.next();
+    return event?.type === "marker" ? event.current : [event?.type, event?.key, event?.text()];
+  };
+  assert.deepEqual([await next(), await next()], [["put", "4711", "4.50"], true]);
+  await prices.delete("4711");
+  assert.deepEqual([await next(), await prices.get("4711")], [["delete", "4711", ""], { entry: undefined, current: true }]);
+  assert.equal((await (await node.createGroup("news", { onlyOwnerPosts: true })).info()).kind, "owner_log");
+  await assert.rejects(node.table("news"), { code: "table/not_a_table" });
+});
+
 test("concurrent sends share calls, and each has its own result", LIMIT, async (t) => {
   const node = await open(join(root, "merged"));
   t.after(() => node.close());

@@ -37,6 +37,35 @@ async function readEveryWay(node) {
 /** @type {import("./world.mjs").Test[]} */
 export default [
   {
+    name: "groups: a tab watches and writes a table",
+    async run(world) {
+      const { daemon, tab } = await world.pair();
+      /** @type {typeof import("../../../clients/javascript/daemon/index.js")} */
+      const { open } = await import(join(required("PACKAGE"), "daemon/index.js"));
+      const client = await open(daemon.home, { start: false });
+      world.defer(() => client.close());
+      const prices = await client.createTable("prices");
+      await prices.putBatch(numbered("", 300).map((key) => [key, "1"]));
+      const seen = await tab.run(async (node, ticket) => {
+        await node.joinGroup(ticket);
+        const table = await node.table("prices"), changes = [];
+        let isCurrent = false;
+        for await (const event of table.watch("299")) {
+          if (event.type !== "marker") changes.push(`${event.type} ${event.key}`);
+          if (event.type === "delete") break;
+          if (event.type === "marker" && event.current && !isCurrent) {
+            isCurrent = true;
+            await Promise.all([table.delete("299"), table.put("tab", "hello")]);
+          }
+        }
+        return [changes, (await table.list()).entries.length, (await table.get("tab")).entry?.text()];
+      }, await prices.group.invite(tab.didKey, { writer: true }));
+      assert.deepEqual(seen, [["put 299", "delete 299"], 300, "hello"]);
+      for await (const event of prices.watch("tab")) if (event.type === "put") break;
+      assert.equal((await prices.get("tab")).entry?.author, tab.did);
+    },
+  },
+  {
     name: "groups: the same code reads in a tab and in Node.js",
     async run(world) {
       const { daemon, tab } = await world.pair();

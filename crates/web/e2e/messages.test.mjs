@@ -124,11 +124,11 @@ export default [
     },
   },
   {
-    name: "private overlay: a tab saves a certificate that is renewed on its open link",
+    name: "private overlay: a tab saves a name that it is given on its open link",
     async run(world) {
       const [owner, tab] = await Promise.all([world.daemon("--private"), world.tab()]);
       await tab.join(await owner.invite("--uses", "2", "--shared", "--tag", "staff"));
-      await owner.json("contact", "add", "front-desk", tab.did);
+      await owner.json("member", "rename", tab.did, "front-desk");
       const stored = () => tab.page.evaluate('import("./databases.js").then((databases) => databases.exportAll())');
       const name = Buffer.from("front-desk").toString("hex");
       await until("the tab has saved its new name", async () => JSON.stringify(await stored()).includes(name));

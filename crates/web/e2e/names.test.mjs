@@ -27,12 +27,11 @@ export default [
 
       await hub.json("member", "rename", "ben", "benjamin");
       await hub.json("member", "rename", "self", "ben");
-      await until("the name has moved", async () => (await names()).some(({ moved }) => moved));
+      const hasMoved = async () => (await names()).some(({ name, did }) => name === "ben" && did === hub.did);
+      await until("the name has moved", hasMoved);
       await tab.run((node) => node.close());
       await tab.open("ann");
-      assert.ok((await names()).some(({ moved }) => moved));
-      await assert.rejects(tab.run((node) => node.send("ben", "hello")), { code: "contact/name_moved" });
-      await tab.run((node) => node.acceptName("ben"));
+      assert.ok(await hasMoved());
       assert.equal(await tab.run(async (node) => (await node.send("ben", "hello")).to), hub.did);
     },
   },

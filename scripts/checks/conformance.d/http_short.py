@@ -49,6 +49,15 @@ def take(step: str) -> None:
         case ["last", group]:
             page = post("groups/read", {"group": group}, cursor="last")
             print(*(bytes.fromhex(entry["body"]).decode() for entry in page["posts"]))
+        case ["put", argument]:
+            table, key = argument.split(":")
+            post("tables/put", {"table": table, "entries": [{"key": key, "text": text}]})
+        case ["delete", argument]:
+            table, key = argument.split(":")
+            post("tables/delete", {"table": table, "keys": [key]})
+        case ["list", table]:
+            page = post("tables/list", {"table": table})
+            print("current" * page["current"], *(f"{entry['key']}={entry['text']}" for entry in page["entries"]))
         case ["request", name]:
             print(post("request", text.encode(), to=name, namespace=text, timeout="30s")["text"])
         case ["reply", size]:

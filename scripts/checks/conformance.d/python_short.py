@@ -23,6 +23,15 @@ with overlane.Node(home, program=os.environ["PROGRAM"]) as node:
                 node.group(group).post(text)
             case ["last", group]:
                 print(*(post.text for post in node.group(group).read_after(start="last").posts))
+            case ["put", argument]:
+                table, key = argument.split(":")
+                node.table(table).put(key, text)
+            case ["delete", argument]:
+                table, key = argument.split(":")
+                node.table(table).delete(key)
+            case ["list", table]:
+                listing = node.table(table).list()
+                print("current" * listing.current, *(f"{entry.key}={entry.text}" for entry in listing.entries))
             case ["request", name]:
                 print(node.request(name, text, namespace=text, timeout=30).text)
             case ["reply", size]:

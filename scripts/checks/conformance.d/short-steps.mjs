@@ -23,6 +23,18 @@ export async function takeSteps(node, text, steps) {
       const { posts } = await (await node.group(group)).readAfter(undefined, { from: "last" });
       lines.push(...posts.map((post) => post.text()));
     },
+    async put(argument) {
+      const [table, key] = argument.split(":");
+      await (await node.table(table)).put(key, text);
+    },
+    async delete(argument) {
+      const [table, key] = argument.split(":");
+      await (await node.table(table)).delete(key);
+    },
+    async list(table) {
+      const { entries, current } = await (await node.table(table)).list();
+      lines.push(current ? "current" : "", ...entries.map((entry) => `${entry.key}=${entry.text()}`));
+    },
     async request(name) {
       lines.push((await node.request(name, text, { namespace: text, timeoutMs: 30_000 })).text());
     },

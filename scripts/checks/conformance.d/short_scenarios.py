@@ -77,6 +77,21 @@ def short_read_of_the_last_post(team: Team) -> None:
     assert "current" in posts and "stale" not in posts, posts
 
 
+def short_table(team: Team) -> None:
+    """The program reads what has changed while it was off, and its own writes leave before it ends."""
+    team.join()
+    prices = team.hub.create_table("prices", writers=["app"])
+    prices.put_batch({"a": "stale", "b": "stale", "c": "stale"})
+    output = team.run("hello", f"join-group={prices.group.invite('app')}", "list=prices")
+    assert "c=stale" in output.split(), output
+    prices.put("a", "new")
+    prices.delete("b")
+    output = team.run("hello", "list=prices", "put=prices:d", "delete=prices:c")
+    words = [word for word in output.split() if "=" in word or word == "current"]
+    assert words == ["current", "a=new", "c=stale"], output
+    until(lambda: [entry.text for entry in prices.list().entries] == ["new", "hello"], "the writes")
+
+
 def short_request(team: Team) -> None:
     team.join()
     team.admit("newcomer").consume(lambda request: request.text.upper(), namespace="hello")
@@ -222,6 +237,7 @@ SHORT_PROGRAMS: dict[ShortScenario, list[str]] = {
     short_write_to_all: ["command", "HTTP", "Rust", "Python", "Node.js"],
     short_post: INTERFACES,
     short_read_of_the_last_post: INTERFACES,
+    short_table: INTERFACES,
     short_request: INTERFACES,
     short_reply: INTERFACES,
     short_removal: ["command", "HTTP", "Rust"],

@@ -9,6 +9,9 @@ It never sleeps, polls or repeats a call. TEXT is the body of all that it sends,
     all=               does so for all members, and prints their DIDs
     post=GROUP         posts to a group
     last=GROUP         prints each author's last post
+    put=TABLE:KEY      sets a key of a table
+    delete=TABLE:KEY   deletes one
+    list=TABLE         prints `current` if the table is, and each entry as KEY=VALUE
     request=NAME       prints the reply to a request
     reply=BYTES        answers one request with so many bytes
     remove=NAME        removes a member

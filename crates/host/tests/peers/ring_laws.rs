@@ -11,6 +11,7 @@ mod ring_live_fleet;
 mod ring_routing;
 mod ring_seal;
 mod ring_servers;
+mod ring_streams;
 
 use std::collections::BTreeSet;
 

@@ -40,6 +40,23 @@ async fn take(node: &Node, text: &str, step: &str) -> MethodResult<()> {
                 writeln!(io::stdout(), "{}", post.text().ok_or("unreadable post")?)?;
             }
         }
+        Some((verb @ ("put" | "delete"), argument)) => {
+            let (name, key) = argument.split_once(':').ok_or("expected TABLE:KEY")?;
+            let table = node.find_table(name).await?.ok_or("no such table")?;
+            let value = (verb == "put").then(|| body.into());
+            table.write(vec![(key.to_owned(), value)]).await?;
+        }
+        Some(("list", name)) => {
+            let table = node.find_table(name).await?.ok_or("no such table")?;
+            let page = table.list("").await?;
+            if page.is_current {
+                writeln!(io::stdout(), "current")?;
+            }
+            for entry in &page.entries {
+                let value = entry.text().ok_or("binary value")?;
+                writeln!(io::stdout(), "{}={value}", entry.key)?;
+            }
+        }
         Some(("request", name)) => {
             let request = node.request(name, body).namespace(text);
             let reply = request.timeout(Duration::from_secs(30)).await?;

@@ -3,6 +3,7 @@
 mod parts;
 mod posts;
 mod rooms;
+mod tables;
 mod teams;
 
 use crate::support::{Daemon, Place, run_json, run_text, text};

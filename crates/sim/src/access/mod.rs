@@ -3,6 +3,7 @@
 //!
 //! Without [`Access`], nothing here draws a random number or schedules an event.
 
+mod edits;
 mod ending;
 mod group;
 mod names;

@@ -23,11 +23,14 @@ pub(super) const JOB: &str = "a periodic job empties its outbox";
 pub(super) const BOUNDED: &str = "nobody waits for an absent peer";
 pub(super) const REMOVED: &str = "a removed member reads nothing new";
 pub(super) const LIVE: &str = "live messages are fresh, and never repeated";
+pub(super) const WHOLE: &str = "a stream arrives whole, or fails";
 pub(super) const BACK_IN_TIME: &str = "a home may go back in time";
 pub(super) const PRESENT: &str = "presence shows who is here";
 pub(super) const MEMBERS_ONLY: &str = "a room is for its members";
+pub(super) const CONVERGED: &str = "a table converges";
+pub(super) const NEVER_OLDER: &str = "a table never goes back";
 
-const PROMISES: [&str; 20] = [
+const PROMISES: [&str; 23] = [
     DURABLE,
     STORED,
     ORDERED,
@@ -45,9 +48,12 @@ const PROMISES: [&str; 20] = [
     BOUNDED,
     REMOVED,
     LIVE,
+    WHOLE,
     BACK_IN_TIME,
     PRESENT,
     MEMBERS_ONLY,
+    CONVERGED,
+    NEVER_OLDER,
 ];
 
 /// Every name that [`of_request`] and [`of_ask`] give to a drawn call, and those of a room.

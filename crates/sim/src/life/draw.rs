@@ -4,6 +4,7 @@
 //! take one pair of machines and a few related verbs. Sizes lie on both sides of the limits that apply to them.
 
 mod absences;
+mod tables;
 
 use overlane_delivery::{BATCH_MAX, BODY_MAX_BYTES, PART_BYTES};
 use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS};
@@ -132,7 +133,7 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
         slept_hours: 0,
     };
     draw.add(Verb::Seed, Who::Server, [seed, 0]);
-    if draw.absence(seed) {
+    if draw.absence(seed) || draw.table(seed) {
         return draw.steps;
     }
     let is_wide = draw.permille(80);
@@ -156,10 +157,13 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
         }
         draw.step(verb);
     }
+    let before_ending = draw.steps.len();
     draw.ending(&verbs);
     draw.go_back();
     draw.meet();
     draw.repeat_between_leaves(seed);
+    draw.upload(seed);
+    draw.edit_directory(seed, before_ending);
     draw.steps
 }
 
@@ -610,6 +614,26 @@ impl Draw {
         }
     }
 
+    /// In some lives, both administrators change the directory before one of the first `count` steps, and Ann is
+    /// restored in between.
+    fn edit_directory(&mut self, seed: u64, count: usize) {
+        self.rng = Seeded::new(seed ^ 0xd12);
+        if !self.permille(300) {
+            return;
+        }
+        let position = self.rng.below(count as u64 + 1) as usize;
+        let later = self.steps.split_off(position);
+        for _ in 0..3 + self.rng.below(8) {
+            let who = self.any(&[Who::Ann, Who::Server]).unwrap_or(Who::Ann);
+            let choice = 1 + self.rng.below(12);
+            self.add(Verb::Edit, who, [choice, 0]);
+            if self.permille(200) {
+                self.add(Verb::ForgetEdits, Who::Ann, [0; 2]);
+            }
+        }
+        self.steps.extend(later);
+    }
+
     /// Some lives without a meeting end with a repeat between two leaves, whose destination has gone back in time.
     fn repeat_between_leaves(&mut self, seed: u64) {
         // With a stream of its own, this draw and the earlier steps of a seed do not depend on each other.
@@ -634,6 +658,25 @@ impl Draw {
             destination.unwrap_or(self.recipient),
             [0; 2],
         );
+    }
+
+    /// Some lives end with a byte stream on the lines that they have drawn, during which a machine may restart.
+    fn upload(&mut self, seed: u64) {
+        // With a generator of its own, this draw and the earlier steps of a seed do not depend on each other.
+        self.rng = Seeded::new(seed ^ 0x5712);
+        if !self.permille(150) {
+            return;
+        }
+        for who in [self.recipient, self.sender] {
+            self.add(Verb::Start, who, [0; 2]);
+        }
+        if self.permille(500) {
+            let machines = [self.sender, self.recipient, self.server()];
+            let interrupted = self.any(&machines).unwrap_or(self.sender);
+            self.interrupt(interrupted, 5_000);
+        }
+        let bytes = self.logarithmic(1, 400_000);
+        self.add(Verb::Upload, self.sender, [bytes, 0]);
     }
 
     /// Nothing heals. The lines stay as they are, and the two laptops never meet again: first the recipient is alone

@@ -100,6 +100,9 @@ impl<'t> Run<'_, 't> {
         if self.life.has_group() {
             self.found_group()?;
         }
+        if self.life.has_table() {
+            self.found_table()?;
+        }
         for who in Who::LAPTOPS {
             self.world.leave(who.node());
         }

@@ -12,9 +12,10 @@
 //! | `machines`, `restarts` | Lines, starts and stops, also in the middle of a step |
 //! | `conditions`, `room` | Whether a promise applies: its time, and the room at the servers |
 //! | `letters` | What users were told about their messages |
-//! | `sending`, `by_name`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `presence`, `history`, `wakes` | The other steps, each with its checks |
+//! | `sending`, `by_name`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `byte_streams`, `presence`, `history`, `wakes` | The other steps, each with its checks |
 
 mod by_name;
+mod byte_streams;
 mod conditions;
 mod coverage;
 mod draw;
@@ -37,6 +38,7 @@ mod short_runs;
 mod shrink;
 mod stage;
 mod steps;
+mod table;
 mod team;
 mod wakes;
 
@@ -120,7 +122,7 @@ impl Life {
             minutes: 1,
             seed: self.setting(Verb::Seed).map_or(0, |step| step.amounts[0]),
             faults: Faults::none(),
-            groups: usize::from(self.has_group()),
+            groups: usize::from(self.has_group() || self.has_table()),
             // A life draws no calls. Its nodes need the store only for the proofs that a home has gone back in time.
             references_per_minute: u64::from(goes_back),
             ..SimConfig::default()
@@ -138,6 +140,11 @@ impl Life {
     /// The last step with this verb.
     fn setting(&self, verb: Verb) -> Option<Step> {
         self.steps.iter().rfind(|step| step.verb == verb).copied()
+    }
+
+    fn has_table(&self) -> bool {
+        let mut steps = self.steps.iter();
+        steps.any(|step| table::VERBS.contains(&step.verb))
     }
 
     fn has_group(&self) -> bool {

@@ -129,6 +129,8 @@ verbs! {
     Stream = "A streams N live messages to B", 10_000;
     RepeatFrames = "servers repeat live frames";
 
+    Upload = "A uploads N bytes to a port of B", 1 << 30;
+
     RefuseInvoices = "A refuses invoices";
     AcceptInvoices = "A accepts invoices";
     LimitQueue = "A limits the receive queue to N bytes", BUDGET;
@@ -142,6 +144,14 @@ verbs! {
     Invite = "A is invited to the group";
     Leave = "A leaves the group";
 
+    Put = "A sets the key N", 1_000;
+    Delete = "A deletes the key N", 1_000;
+    Unlist = "A is removed from the table";
+    Relist = "A is invited to the table";
+    BackUpTable = "A backs up the table";
+    RestoreTable = "A restores the table";
+    Converge = "the table settles";
+
     Enter = "A enters the room";
     Exit = "A leaves the room";
     Watch = "the room settles";
@@ -151,6 +161,8 @@ verbs! {
     Admit = "N guests join the team", 200;
     Expel = "A removes a guest";
     ListMembers = "A lists the members";
+    Edit = "A makes change N to the directory", 1_000;
+    ForgetEdits = "A gets its members back from before its last change";
 }
 
 /// One thing that a user does, or that happens to the team. A field that its sentence lacks has its default.

@@ -24,6 +24,8 @@ pub(super) struct Team {
     /// The removals by Ann that the server is not known to have.
     unshared: Vec<Did>,
     renames: usize,
+    /// Ann's membership before her last change of the directory.
+    backup: Option<Membership>,
     /// The simulated time of the last change.
     changed_ms: u64,
 }
@@ -34,6 +36,29 @@ impl Run<'_, '_> {
         self.team.changed_ms = self.world.now_ms;
         self.world
             .rename(who.node(), self.world.nodes.len() + self.team.renames)
+    }
+
+    /// It does not wait for the other administrator's changes, so the two conflict.
+    pub(super) fn edit_directory(&mut self, who: Who, choice: u64) -> Option<()> {
+        if who == Who::Ann {
+            self.team.backup = self.world.membership(who.node());
+        }
+        if self.world.edit_directory(who.node(), choice).is_some() {
+            self.team.changed_ms = self.world.now_ms;
+        }
+        Some(())
+    }
+
+    /// A removal that only Ann has would be lost, which a stop has warned of.
+    pub(super) fn forget_edits(&mut self, who: Who) -> Option<()> {
+        if who == Who::Ann
+            && !self.is_on(who)
+            && self.team.unshared.is_empty()
+            && let Some(backup) = self.team.backup.take()
+        {
+            self.world.restore_membership(who.node(), backup)?;
+        }
+        Some(())
     }
 
     pub(super) fn admit_guests(&mut self, count: u64) -> Option<()> {

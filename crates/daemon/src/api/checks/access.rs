@@ -34,7 +34,6 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
         && (facts.is_suspended || !review.is_import())
     {
         steps.extend(restored(facts, &review));
-        steps.extend(untagged(facts));
     }
     steps
 }
@@ -149,24 +148,6 @@ fn restored(facts: &Facts, review: &RestoreReview) -> Vec<Step> {
         Some(step.but(Severity::Warning, meaning.as_str(), next))
     });
     steps.collect()
-}
-
-/// A member that joined after the backup regains its name and tags only if it proves a shared ticket of that backup.
-fn untagged(facts: &Facts) -> Option<Step> {
-    let members = &facts.overlay.as_ref()?.members;
-    let uses_tags = members.iter().any(|it| !it.tags.is_empty());
-    let unknown = members.iter();
-    let unknown = unknown.filter(|it| it.state == "member" && it.name.is_none());
-    let dids: Vec<_> = unknown.map(|it| it.did.clone()).collect();
-    (uses_tags && !dids.is_empty()).then(|| {
-        let found = format!("members without tags: {}", list(dids, ", "));
-        let overlane = &facts.overlane;
-        Step::good("tags", "look for tags that a restore has lost", found).but(
-            Severity::Warning,
-            "a message to a tag leaves them out; tags given since the backup are lost",
-            format!("`{overlane} contact tag DID TAG`, or `{overlane} member adopt ID --tag TAG` for all members of a shared ticket; when all is right, `{overlane} restore --confirm`"),
-        )
-    })
 }
 
 /// The references from the backup that the node still serves; `None` if that is unknown.

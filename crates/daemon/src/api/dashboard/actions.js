@@ -69,6 +69,7 @@ const renameMember = (member) => prompt({ title: "Rename this member", verb: "Re
 /** @type {Record<string, (argument: string, values: Record<string, string>, report: (text: string) => void) => Promise<unknown>>} */
 const ACTIONS = {
   copy,
+  readKeys,
   readPosts,
   renameMember,
   resend,
@@ -214,6 +215,12 @@ const ACTIONS = {
 
   post: (group) => prompt({ title: "Post to the group", verb: "Post", fields: [{ name: "text", label: "Text" }] },
     ({ text }) => call("POST", "/v1/groups/post", { group, bodies: [hex(text)] }).then(() => "Posted.")),
+
+  putKey: (table) => prompt({ title: "Set a key", verb: "Set", fields: [{ name: "key", label: "Key" }, { name: "text", label: "Value" }] },
+    ({ key, text }) => call("POST", "/v1/tables/put", { table, entries: [{ key, text }] }).then(() => "Set.")),
+
+  deleteKey: (table) => prompt({ title: "Delete a key", verb: "Delete", fields: [{ name: "key", label: "Key" }] },
+    ({ key }) => call("POST", "/v1/tables/delete", { table, keys: [key] }).then(() => "Deleted.")),
 
   async inviteMember(group) {
     /** @type {Ticket | undefined} */

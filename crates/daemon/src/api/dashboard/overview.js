@@ -15,7 +15,7 @@ import { allNames, bytes, clock, command, count, did, isContact, isOwn, label, n
  * @typedef {{ port: number, to: string[], tags: string[], admins: boolean, target: string, streams: number, problem: string | null }} Exposure
  * @typedef {{ step: string, severity: string, finding: string, found: string, meaning?: string, next?: string }} Check
  * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null, file_name?: string }} Received
- * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
+ * @typedef {{ group: string, name: string, kind: string, writers: string[], owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
  * @typedef {{ name: string, group: string, lag: number | null, missed: number, skipped: number, problem: string | null }} Subscription
  * @typedef {{ number: number, kind: string, state: string, reason: { text: string } | null, holders: string[], file: { name: string, size: number } | null }} Share
  */
@@ -106,11 +106,12 @@ const progress = ({ name, lag, missed, skipped, problem }) => detail("Subscripti
   problem && [", stuck: ", code(problem)]);
 
 /** @type {(group: Group, status: Status, isPrivate: boolean) => HTMLElement} */
-function group({ group: id, name, owned, member, members, posts, waiting, no_room: noRoom, courses }, { did: own, subscriptions = [] }, isPrivate) {
+function group({ group: id, name, kind, writers, owned, member, members, posts, waiting, no_room: noRoom, courses }, { did: own, subscriptions = [] }, isPrivate) {
   const others = members.filter((it) => it !== own);
   const error = courses.find((it) => it.error)?.error;
+  const isTable = kind === "table", mayWrite = member && (kind === "log" || owned || writers.includes(own));
   return item([
-    el("p", {}, el("strong", {}, peerText(name)), " ", el("span", { class: "detail" }, count(posts, "post", "posts"), owned && ", owned by you")),
+    el("p", {}, el("strong", {}, peerText(name)), " ", el("span", { class: "detail" }, isTable ? `table, ${count(posts, "entry", "entries")}` : count(posts, "post", "posts"), owned && ", owned by you")),
     detail(member ? "Members: you" : "You are not a member. Members: ", others.slice(0, LISTED).map((it, at) => [(member || at > 0) && ", ", did(it)]),
       others.length > LISTED && ` and ${number(others.length - LISTED)} more`),
     waiting > 0 && detail(`${count(waiting, "post is", "posts are")} waiting for a host.`),

@@ -61,3 +61,22 @@ export async function whoIsHere(group) {
   const summary = here === null ? "No host has said who is here." : `Here now: ${number(present.size)} of ${number(members.length)}.`;
   await choose("Members", [el("p", {}, summary), el("div", { class: "posts", role: "group", "aria-label": "Members", tabindex: "0" }, list(rows, "No members."))], []);
 }
+
+/** @param {{ key: string, text?: string, author: string, written_ms: number, unsent?: boolean }} entry */
+const keyRow = ({ key, text, author, written_ms: writtenMs, unsent }) => item([
+  el("p", {}, el("strong", {}, peerText(key)), " ", el("span", { class: "detail" }, did(author), " ", clock(writtenMs), unsent && ", unsent")),
+  text === undefined ? detail("This value is not text.") : el("p", { class: "body quoted" }, peerText(text)),
+]);
+
+/** @param {string} table */
+export async function readKeys(table) {
+  for (let /** @type {string | null} */ after = null; ;) {
+    /** @type {{ entries: Parameters<typeof keyRow>[0][], next: string | null, current: boolean }} */
+    const { entries, next, current } = await call("POST", "/v1/tables/list", { table, after, most: PAGE_POSTS });
+    const attributes = { class: "posts", role: "group", "aria-label": "Keys", tabindex: "0" };
+    const warning = !current && el("p", { class: "warning" }, "Newer or unreadable values may be missing.");
+    const content = el("div", attributes, warning, list(entries.map(keyRow), "No keys on this node."));
+    if (!(await choose("Keys", content, [next !== null && "More keys"]))) return;
+    after = next;
+  }
+}

@@ -1,8 +1,8 @@
 //! The use of a name waits for readiness, and briefly for the name of a newcomer.
 
-use overlane_core::overlay::{NameEntry, RosterMessage};
+use overlane_core::overlay::RosterMessage;
 use overlane_host::lifecycle::{ANSWER_MS, Dial, NAME_WAIT_MS, NameWait};
-use overlane_peer::membership::{Gate, Membership, NameGossip};
+use overlane_peer::membership::{Gate, Membership, Name, NameGossip};
 
 use super::{LAPTOP, SERVER, dialling, enforce, follow, found};
 use crate::mesh::Mesh;
@@ -37,12 +37,9 @@ impl Team {
     /// The owner publishes a name, which reaches the laptop at once.
     fn publish(&mut self, index: usize, name: &str) {
         let nodes = &self.mesh.nodes;
-        let mut entry = NameEntry::new(nodes[index].did);
-        entry.name = name.to_owned();
-        entry.shape = index as u64 + 1;
         let owner = &mut self.owner;
         owner
-            .publish_names(&[entry], &nodes[SERVER].signer, self.mesh.now_ms)
+            .rename(nodes[index].did, &Name::new(name), &nodes[SERVER].signer, self.mesh.now_ms)
             .unwrap();
         let mut member = Membership::clone(&self.gate.current().unwrap());
         let mut gossip = NameGossip::default();

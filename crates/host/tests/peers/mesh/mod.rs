@@ -402,6 +402,10 @@ impl Mesh {
         self.host(index).peer_mut()
     }
 
+    pub(crate) fn is_running(&self, index: usize) -> bool {
+        self.nodes[index].host.is_some()
+    }
+
     pub(crate) fn host(&mut self, index: usize) -> &mut Host {
         self.nodes[index].host.as_mut().expect("the node is up")
     }

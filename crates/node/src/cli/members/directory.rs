@@ -97,7 +97,10 @@ pub(super) fn replace(
         ));
     }
     if output.is_terminal() {
-        notice("next, on the new machine: overlane start TICKET");
+        notice(format_args!(
+            "next, on the new machine: overlane start TICKET; the owner of a group then runs `{} group invite GROUP {name} --history`",
+            output.overlane
+        ));
     }
     Ok(())
 }

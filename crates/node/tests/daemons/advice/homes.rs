@@ -45,28 +45,17 @@ fn cli_a_restored_owner_regains_its_tags_and_its_shared_ticket() {
     hub.ok("backup copy");
     let single = User::started(&hub.ticket("--tag sensor"));
     let lost = hub.ticket("--uses 9 --shared --tag sensor");
-    let adopted = User::started(&lost);
+    let late = User::started(&lost);
     hub.restore();
-    for device in [&single, &adopted] {
+    for device in [&single, &late] {
         hub.sees("member list --json", &device.did());
     }
-    let said = hub.sees("doctor", "members without tags");
-    hub.paste(
-        &hint(&said, "contact tag")
-            .replace("TAG", "sensor")
-            .replace("DID", &single.did()),
-    );
-    hub.paste(
-        &hint(&said, "member adopt")
-            .replace("TAG", "sensor")
-            .replace("ID", &lost),
-    );
+    let said = hub.sees("doctor", "member extend");
     hub.follow(&said, "member extend");
     let last = User::started(&fleet);
-    hub.is_rid_of("members without tags");
     hub.follow(&said, "restore --confirm");
     hub.ok("send --tag sensor hello");
-    for device in [&first, &single, &adopted, &last] {
+    for device in [&first, &single, &late, &last] {
         device.gets(&hub, &["hello"]);
     }
 }

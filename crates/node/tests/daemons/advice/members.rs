@@ -100,8 +100,7 @@ fn cli_a_new_laptop_takes_over_a_name_and_its_messages() {
     let said = new.sees("start", "if this machine replaces");
     hub.paste_from_afar(&hint(&said, "member remove"));
     hub.paste_from_afar(&hint(&said, &format!("member rename {} cat", new.did())));
-    let accepted = ann.paste(&ann.prescribed("member accept"));
-    ann.follow(&accepted, "contact remove");
+    ann.paste(&ann.prescribed("member accept"));
     ann.paste(&ann.prescribed("outbox move").replace("NEW", "cat"));
     ann.ok("send cat direct");
     new.gets(&ann, &["waiting", "direct"]);
@@ -115,8 +114,9 @@ fn cli_a_replacement_is_invited_to_the_team_and_its_groups() {
     let old = hub.colleague("cat");
     hub.room("ops", &[&old]);
     hub.ok("group post ops earlier");
-    let said = hub.screen("member remove cat");
-    let new = User::started(hub.follow(&said, "invite").lines().next().unwrap());
+    let said = hub.screen("member replace cat");
+    let mut words = said.split_whitespace();
+    let new = User::started(words.find(|word| word.starts_with("invite:")).unwrap());
     hub.paste(&hint(&said, "group invite").replace("GROUP", "ops"));
     new.ok("group join ops");
     new.reads("ops", &["earlier"]);
@@ -129,14 +129,7 @@ fn cli_an_owner_follows_doctor_to_names_and_a_recovery_key() {
     let ann = User::started(&hub.ticket(""));
     hub.paste(&hub.prescribed("member recovery-key").replace("FILE", "key"));
     hub.is_rid_of("no recovery key");
-    hub.ok("config set overlay.names false");
-    hub.restart();
-    let rename = hub.prescribed("member rename").replace("NAME", "ann");
-    let enable = hub.prescribed("config set overlay.names");
-    assert_eq!(hint(&hub.shell(&rename).err, "config set"), enable);
-    hub.paste(&enable);
-    hub.restart();
-    hub.paste(&rename);
+    hub.paste(&hub.prescribed("member rename").replace("NAME", "ann"));
     hub.is_rid_of("no name is published");
     hub.ok("send ann hello");
     ann.gets(&hub, &["hello"]);

@@ -105,11 +105,9 @@ fn cli_a_device_names_itself_once_and_displaces_no_name() {
     );
     assert_eq!(entry["tags"], json!(["sensor"]));
 
-    // The removal revokes the invitation, from which an unsaved name would be derived.
     let ann = Machine::device(&for_ann, "laptop");
-    collector.run("member remove ann");
-    let saved = fs::read_to_string(collector.0.home().join("contacts.json")).expect("the file");
-    assert!(saved.contains(text(&ann.did())), "{saved}");
+    assert_eq!(collector.entry_of("members", &ann)["name"], "ann");
+    assert_eq!(collector.contacts(), json!([]));
 }
 
 #[test]
@@ -243,49 +241,6 @@ fn cli_a_device_that_finds_no_free_link_is_listed() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn cli_a_name_returns_to_its_certified_holder_and_revoke_ends_an_adoption() {
-    let (old, new) = (Machine::new(), Machine::new());
-    old.run(OWNER);
-    let backup = old.0.dir.path().join("backup");
-    old.run(&format!("backup {}", backup.display()));
-    let ticket = old.invite("--uses 9 --shared --tag sensor");
-    let id = old.run("member list")["invitations"][0]["id"].clone();
-    let [first, second, late] = ["pump", "pump", "late"].map(|name| Machine::device(&ticket, name));
-    old.run("stop");
-    new.run(&format!("restore {}", backup.display()));
-    new.run(OWNER);
-    let invitation: overlane_node::membership::Invitation =
-        new.invite("").parse().expect("a ticket");
-    let returns = |device: &Machine| {
-        device.run(&format!("peer add {}", invitation.ticket().urls[0]));
-        eventually(|| new.entry_of("members", device)["online"] == true);
-    };
-
-    returns(&second);
-    assert_eq!(
-        new.run(&format!("member adopt {ticket} --tag sensor"))["members"],
-        1
-    );
-    returns(&first);
-    assert_eq!(new.entry_of("members", &first)["name"], "pump");
-    assert_eq!(new.entry_of("members", &second)["tags"], json!(["sensor"]));
-
-    second.run("stop");
-    second.run("start");
-    eventually(|| new.entry_of("members", &first)["name_doubt"] == "contested");
-    let warning = "the name pump is claimed twice";
-    assert!(new.try_run("send pump hello").err.contains(warning));
-    assert!(new.try_run("doctor").out.contains(warning));
-    new.run("contact add pump pump");
-    assert!(!new.try_run("send pump hello").err.contains(warning));
-
-    new.run(&format!("member revoke {}", text(&id)));
-    returns(&late);
-    assert_eq!(new.entry_of("members", &late)["tags"], json!([]));
-}
-
-#[test]
 fn cli_a_missing_secret_has_a_supervisor_try_again_at_every_boot() {
     let place = Place::new();
     let secret = place.dir.path().join("secret");
@@ -310,15 +265,15 @@ fn cli_a_missing_secret_has_a_supervisor_try_again_at_every_boot() {
 fn cli_a_rename_and_a_withdrawal_on_an_open_link_survive_a_restore() {
     let (old, new) = (Machine::new(), Machine::new());
     old.run(OWNER);
-    let ticket = old.invite("--uses 9 --shared --tag sensor --tag staff");
+    let ticket = old.invite("--uses 9 --shared --confined --tag sensor --tag staff");
     let early = Machine::device(&ticket, "pump");
     let backup = old.0.dir.path().join("backup");
     old.run(&format!("backup {}", backup.display()));
     let late = Machine::device(&ticket, "kiosk");
     old.run(&format!("member revoke {ticket}"));
     for (device, name) in [(&early, "retired"), (&late, "counter")] {
-        old.run(&format!("contact untag {} staff", text(&device.did())));
-        old.run(&format!("contact add {name} {}", text(&device.did())));
+        old.run(&format!("member untag {} staff", text(&device.did())));
+        old.run(&format!("member rename {} {name}", text(&device.did())));
         let saved = || fs::read(device.0.home().join("membership")).expect("a membership");
         eventually(|| String::from_utf8_lossy(&saved()).contains(name));
     }
@@ -327,29 +282,9 @@ fn cli_a_rename_and_a_withdrawal_on_an_open_link_survive_a_restore() {
     new.run(OWNER);
     let invitation: overlane_node::membership::Invitation =
         new.invite("").parse().expect("a ticket");
-    for device in [&early, &late] {
+    for (device, name) in [(&early, "retired"), (&late, "counter")] {
         device.run(&format!("peer add {}", invitation.ticket().urls[0]));
-        eventually(|| new.entry_of("members", device)["online"] == true);
+        eventually(|| new.entry_of("members", device)["name"] == name);
         assert_eq!(new.entry_of("members", device)["tags"], json!(["sensor"]));
     }
-    assert_eq!(new.entry_of("members", &late)["name"], "counter");
-    assert_eq!(new.entry_of("members", &late)["name_doubt"], Value::Null);
-    assert_eq!(new.entry_of("members", &early)["name_doubt"], "disputed");
-    assert!(
-        new.try_run("send pump hello")
-            .err
-            .contains("newer certificate")
-    );
-
-    // The operator's next decision outranks the certificate.
-    early.run("stop");
-    new.run("contact add pump pump");
-    new.run("contact tag pump staff");
-    early.run("start");
-    eventually(|| new.entry_of("members", &early)["online"] == true);
-    let entry = new.entry_of("members", &early);
-    assert_eq!(
-        (&entry["name_doubt"], &entry["tags"]),
-        (&Value::Null, &json!(["sensor", "staff"]))
-    );
 }

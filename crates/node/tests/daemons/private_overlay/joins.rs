@@ -13,7 +13,7 @@ fn cli_init_makes_a_new_or_private_home_a_team() {
             hub.ok(&["init", "--if-missing", "--team"]);
         }
         hub.start(&[]);
-        assert_eq!(hub.ok(&["member", "list"])["publishes_names"], true);
+        assert_eq!(hub.ok(&["member", "list"])["role"], "owner");
     }
     Host::init(&[]).fails(
         &["init", "--if-missing", "--team"],

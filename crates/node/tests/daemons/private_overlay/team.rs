@@ -1,6 +1,6 @@
 //! Teams: published names, presence, and groups without pasted tickets.
 
-mod conflicts;
+mod directory;
 mod terminal;
 mod waits;
 
@@ -60,7 +60,7 @@ fn cli_colleagues_write_to_each_other_by_name_and_join_a_room() {
     let message = ben.ok(&["recv", "--count", "1"]);
     assert_eq!(
         (&message["from_published_name"], message.get("from_name")),
-        (&json!("ann"), None)
+        (&json!("ann"), Some(&json!("ann")))
     );
     assert_eq!(ann.row(&ben, &[])["answers"], Value::Null);
     assert_eq!(ann.row(&ben, &["--ping"])["answers"], true);
@@ -89,7 +89,7 @@ fn cli_colleagues_write_to_each_other_by_name_and_join_a_room() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_a_published_name_grants_nothing_and_never_moves_silently() {
+fn cli_a_published_name_grants_nothing_and_moves_only_by_an_order() {
     let mut hub = Host::team();
     let ticket = hub.invite(&["--uses", "9", "--shared"]);
     let mut ann = Host::colleague(&ticket, &["--name", "ann", "--set", "accept=contacts"]);
@@ -106,11 +106,6 @@ fn cli_a_published_name_grants_nothing_and_never_moves_silently() {
     device.fails(&["send", "ann", "hello"], 2, "api/bad_destination");
     hub.fails(&["invite", "BEN"], 2, "contact/name_in_use");
     hub.fails(
-        &["contact", "add", "b\u{435}n", &other.did],
-        2,
-        "contact/name_in_use",
-    );
-    hub.fails(
         &["member", "rename", &other.did, "cafe"],
         2,
         "contact/unpublishable",
@@ -118,17 +113,13 @@ fn cli_a_published_name_grants_nothing_and_never_moves_silently() {
 
     hub.prints(&["member", "remove", "ben"], "member revoke");
     hub.ok(&["member", "rename", &other.did, "ben"]);
-    ann.lists(&other, "moved_name", "ben");
+    ann.lists(&other, "published_name", "ben");
     hub.stop();
     ann.stop();
     ann.start(&["--leaf"]);
-    ann.fails(&["send", "ben", "hello"], 2, "contact/name_moved");
-    ann.prints(&["doctor"], "member accept");
-    ann.ok(&["member", "accept", "ben"]);
     assert_eq!(ann.row(&other, &[])["published_name"], "ben");
     // A contact wins, and nobody else is shown under its name.
     ann.ok(&["contact", "add", "ben", "pump"]);
-    ann.prints(&["member", "accept", "ben"], "contact remove ben");
     assert_eq!(
         ann.ok(&["contact", "block", "ben"])["contact"]["did"],
         *device.did
@@ -138,50 +129,16 @@ fn cli_a_published_name_grants_nothing_and_never_moves_silently() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_the_name_in_a_ticket_moves_no_published_name() {
-    let hub = Host::team();
-    let [ben, ann] = ["ben", "ann"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
-    assert_eq!(ann.row(&ben, &[])["published_name"], "ben");
-    hub.ok(&["member", "remove", "ben"]);
-    let mut admin = Host::init(&[]);
-    admin.start(&["--name", "ben"]);
-    admin.ok(&["join", &hub.invite(&["ben"])]);
-    ann.lists(&admin, "moved_name", "ben");
-    hub.ok(&["member", "appoint", &admin.did]);
-    admin.prints(&["invite"], "keep the ticket secret");
-    admin.prints(&["invite", "carl"], "member rename DID carl");
-    admin.prints(
-        &["member", "rename", &ann.did, "anna"],
-        "can rename a member",
-    );
-
-    ann.prints(
-        &["join", &admin.invite(&[])],
-        "already identifies another node",
-    );
-    ann.fails(&["send", "ben", "hello"], 2, "contact/name_moved");
-
-    hub.ok(&["contact", "add", "supplier", &"ab".repeat(20)]);
-    hub.prints(&["invite", "supplier"], "supplier is already a contact");
-}
-
-#[test]
-#[ignore = "slow"]
-fn cli_an_existing_owner_turns_names_on_and_regains_renames_after_a_restore() {
+fn cli_a_private_owner_has_a_team_and_regains_renames_after_a_restore() {
     let mut hub = Host::running(&["--private"]);
     let [ann, ben] = ["ann", "ben"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
-    ann.prints(&["peer", "ping", "ben"], "overlay.names");
-    hub.fails(&["member", "rename", "ann", "anna"], 2, "contact/names_off");
-    hub.stop();
-    hub.ok(&["config", "set", "overlay.names", "true"]);
-    hub.start(&[]);
     ann.lists(&ben, "published_name", "ben");
     let folder = tempfile::tempdir().expect("a folder");
     let backup = folder.path().join("backup").display().to_string();
     hub.ok(&["backup", &backup]);
     hub.ok(&["member", "rename", "ben", "benjamin"]);
-    hub.ok(&["contact", "add", "ben", "ann"]);
-    ann.lists(&ann, "moved_name", "ben");
+    hub.ok(&["member", "rename", "ann", "ben"]);
+    ann.lists(&ann, "published_name", "ben");
 
     hub.stop();
     std::fs::remove_dir_all(hub.place.home()).expect("the home");

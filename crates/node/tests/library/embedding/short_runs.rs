@@ -26,7 +26,6 @@ async fn open_hub(dir: &Path) -> Result<Node> {
     let builder = NodeBuilder::open(dir.join("hub")).await?;
     Ok(builder
         .private()
-        .publish_names(true)
         .name("hub")
         .spawn()
         .await?)

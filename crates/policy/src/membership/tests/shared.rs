@@ -10,7 +10,7 @@ fn fleet() -> (Party, Invitation) {
 }
 
 #[test]
-fn a_restored_owner_recognises_its_guests_and_admits_nobody_until_it_extends() {
+fn a_restored_owner_links_to_its_guests_and_admits_nobody_until_it_extends() {
     let (mut owner, ticket) = fleet();
     let mut restored = owner.clone();
     restored.state.close_invitations();
@@ -22,18 +22,8 @@ fn a_restored_owner_recognises_its_guests_and_admits_nobody_until_it_extends() {
         late.dial(&mut restored).unwrap();
         laptop.dial(&mut restored).unwrap();
         assert_eq!(shelved.dial(&mut restored), Err(Denied::InvitationRevoked));
-        assert_eq!(restored.state.invitations()[0].admitted, [late.did()]);
     }
     let shown = late.state.credential();
-    assert_eq!(
-        laptop.state.ticket_of(late.did(), &shown),
-        Some(ticket.id())
-    );
-    assert_eq!(
-        laptop.state.ticket_of(shelved.did(), &shown),
-        None,
-        "a claim names its account"
-    );
     assert_eq!(
         restored.offered(late.did(), &shown, NOW_MS).unwrap().grant,
         None
