@@ -46,12 +46,15 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").Handler} Handler
  * @typedef {import("./records.js").Invitation} Invitation
  * @typedef {import("./records.js").InviteOptions} InviteOptions
+ * @typedef {import("./records.js").Member} Member
  * @typedef {import("./records.js").MessageInfo} MessageInfo
  * @typedef {import("./records.js").Message} Message
  * @typedef {import("./records.js").OpenOptions} OpenOptions
  * @typedef {import("./records.js").PostOptions} PostOptions
  * @typedef {import("./records.js").ReceiveOptions} ReceiveOptions
  * @typedef {import("./records.js").RemoteCall} RemoteCall
+ * @typedef {import("./records.js").Replacement} Replacement
+ * @typedef {import("./records.js").ReplaceOptions} ReplaceOptions
  * @typedef {import("./records.js").RequestOptions} RequestOptions
  * @typedef {import("./records.js").Retention} Retention
  * @typedef {import("./records.js").RetentionOptions} RetentionOptions

@@ -21,7 +21,7 @@ import { DaemonWorker } from "./worker.js";
 /** @import { Abortable, Body, CodedError, ConsumeOptions, JoinGroupOptions, Reply, Selection, SendStatus, Usage } from "../records.js" */
 /** @import { Live, PublishedName } from "../records.js" */
 /** @import { Call } from "./api.js" */
-/** @import { BatchMessage, Contact, Handler, InviteOptions, Message, MessageInfo, ReceiveOptions, RequestOptions, SendOptions } from "./records.js" */
+/** @import { BatchMessage, Contact, Handler, InviteOptions, Member, Message, MessageInfo, ReceiveOptions, Replacement, ReplaceOptions, RequestOptions, SendOptions } from "./records.js" */
 /** @import { Fetched, Share, ShareStatus } from "./records.js" */
 /** @import { Session } from "./session.js" */
 
@@ -117,10 +117,10 @@ export class OverlaneNode {
    * @param {InviteOptions} [options]
    * @returns {Promise<string>}
    */
-  async invite({ name, tags = [], urls = [], uses, expiresMs, shared, ...unknown } = {}) {
+  async invite({ name, tags = [], urls = [], uses, expiresMs, shared, confined, server, ...unknown } = {}) {
     refuseUnknown("invite", unknown);
-    const options = [...urls.map((url) => ["url", url]), ...tags.map((tag) => ["tag", tag]), ["uses", uses], ["expires", duration(expiresMs)]];
-    const flags = options.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`)).concat(shared ? "--shared" : []);
+    const options = [...urls.map((url) => ["url", url]), ...tags.map((tag) => ["tag", tag]), ["uses", uses], ["expires", duration(expiresMs)], ["server", server]];
+    const flags = options.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`)).concat(shared ? "--shared" : [], confined ? "--confined" : []);
     return (await this.#command(["invite", ...flags, "--", ...(name === undefined ? [] : [name])])).ticket;
   }
 
@@ -158,7 +158,7 @@ export class OverlaneNode {
   }
 
   /**
-   * Lists the names that the overlay's owner has published.
+   * Lists the names in the team's directory.
    * @returns {Promise<PublishedName[]>}
    */
   async names() {
@@ -177,6 +177,64 @@ export class OverlaneNode {
    */
   async acceptName(name) {
     await this.#api.call("POST", "/v1/overlay/accept-name", { json: { name } });
+  }
+
+  /**
+   * Lists the team's members, including removed ones. On other nodes, the owner comes first.
+   * @returns {Promise<Member[]>}
+   */
+  async members() {
+    const { owner_status: owner, members } = await this.#api.call("GET", "/v1/overlay");
+    return [owner, ...members].filter(Boolean).map(reports.member);
+  }
+
+  /**
+   * Gives a member tags in the team's directory, and with them their groups. It needs an administrator.
+   * @param {string} member
+   * @param {...string} tags
+   */
+  async tagMember(member, ...tags) {
+    await this.#api.call("POST", "/v1/overlay/tag", { json: { member, tags } });
+  }
+
+  /**
+   * Takes tags from a member. It needs an administrator.
+   * @param {string} member
+   * @param {...string} tags
+   */
+  async untagMember(member, ...tags) {
+    await this.#api.call("POST", "/v1/overlay/untag", { json: { member, tags } });
+  }
+
+  /**
+   * Changes a member's name for the whole team. It needs an administrator.
+   * @param {string} member
+   * @param {string} name
+   */
+  async renameMember(member, name) {
+    await this.#api.call("POST", "/v1/overlay/rename", { json: { member, name } });
+  }
+
+  /**
+   * Removes a member, and closes the ticket that admitted it. It needs an administrator.
+   * @param {string} member
+   * @param {Pick<ReplaceOptions, "keepTicket">} [options]
+   */
+  async removeMember(member, { keepTicket, ...unknown } = {}) {
+    refuseUnknown("removeMember", unknown);
+    await this.#api.call("POST", "/v1/overlay/remove", { json: { member, keep_invitation: keepTicket } });
+  }
+
+  /**
+   * Like `removeMember`, and resolves to a ticket with the member's name, tags and confinement.
+   * @param {string} member
+   * @param {ReplaceOptions} [options]
+   * @returns {Promise<Replacement>}
+   */
+  async replaceMember(member, { keepTicket, expiresMs, urls, ...unknown } = {}) {
+    refuseUnknown("replaceMember", unknown);
+    const json = { member, keep_invitation: keepTicket, lifetime_ms: expiresMs, urls };
+    return reports.replacement(await this.#api.call("POST", "/v1/overlay/replace", { json }));
   }
 
   /**
@@ -234,7 +292,7 @@ export class OverlaneNode {
   }
 
   /**
-   * Like `send`, to `all` other members of the private overlay or to the contacts with `tag`, under one id.
+   * Like `send`, to `all` other members of the team, or to the members and contacts with `tag`, under one id.
    * @param {{ all: true } | { tag: string }} to
    * @param {Body} body
    * @param {Omit<SendOptions, "receipt">} [options]

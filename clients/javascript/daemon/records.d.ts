@@ -44,7 +44,7 @@ export interface ReceiveOptions extends Tab.ReceiveOptions {
 export type Handler = (message: Message, context: { signal: AbortSignal }) => unknown;
 
 export interface InviteOptions {
-  /** In a private overlay, the ticket's one user becomes a contact of this name. It excludes `uses`. */
+  /** In a team, the name of the ticket's one user. It excludes `uses`. */
   name?: string | undefined;
   /** In a private overlay, the tags that its users get. */
   tags?: string[] | undefined;
@@ -54,8 +54,47 @@ export interface InviteOptions {
   uses?: number | undefined;
   /** In a private overlay, how long the ticket is valid. */
   expiresMs?: number | undefined;
-  /** The ticket outlasts the removal of one of its users. It needs `uses`. */
+  /** The ticket is for a fleet. It needs `uses`. */
   shared?: boolean | undefined;
+  /** Its users accept messages only from administrators. */
+  confined?: boolean | undefined;
+  /** The ticket is for a server at this URL, which this node dials. */
+  server?: string | undefined;
+}
+
+export interface Member {
+  did: string;
+  state: "member" | "removed";
+  name?: string;
+  tags: string[];
+  /** Those of its `tags` that only this node knows, and that grant nothing. */
+  localTags: string[];
+  /** Whether it accepts messages only from administrators. */
+  confined: boolean;
+  /** Absent if this node cannot know. */
+  online?: boolean;
+  lastSeenMs?: number;
+}
+
+export interface ReplaceOptions extends Pick<InviteOptions, "expiresMs" | "urls"> {
+  /** Leaves open the shared ticket that admitted the member. */
+  keepTicket?: boolean | undefined;
+}
+
+export interface Replacement {
+  /** A secret, with which the new machine joins. */
+  ticket: string;
+  /** The account that was removed. */
+  did: string;
+  name: string;
+  tags: string[];
+  confined: boolean;
+  /** The mails from the old machine that servers still hold. They are delivered only if it is readmitted. */
+  setAsideMails: number;
+  /** The groups that the old machine owned, as far as this node knows them. They must be created again. */
+  groups: string[];
+  /** The messages that wait for the old machine in this node's outbox. */
+  backlog?: number;
 }
 
 export interface Contact {

@@ -2,7 +2,7 @@
 
 /** @import { LiveReport } from "../live.js" */
 /** @import { SendStatus } from "../records.js" */
-/** @import { Contact, MessageInfo, ShareStatus } from "./records.js" */
+/** @import { Contact, Member, MessageInfo, Replacement, ShareStatus } from "./records.js" */
 
 const encoder = new TextEncoder();
 
@@ -95,4 +95,27 @@ export const contact = ({ did, name, blocked, tags }) => present({ did, name, bl
  */
 export const shareStatus = ({ number, file: { name, size, path }, state, reason, holders }) => (
   present({ number, name, size, path, state, reason: reason?.text, holders })
+);
+
+/**
+ * @param {any} report
+ * @returns {Member}
+ */
+export const member = (report) => present({
+  did: report.did,
+  state: report.state,
+  name: report.name,
+  tags: report.tags ?? [],
+  localTags: report.local_tags ?? [],
+  confined: Boolean(report.confined),
+  online: report.online,
+  lastSeenMs: report.last_seen_ms,
+});
+
+/**
+ * @param {any} report
+ * @returns {Replacement}
+ */
+export const replacement = ({ ticket, did, name, tags, confined, set_aside_mail: mail, groups, backlog }) => (
+  present({ ticket, did, name, tags, confined, setAsideMails: mail.mails, groups, backlog })
 );

@@ -25,6 +25,7 @@ from ._records import (
     Outgoing,
     OverlaneError,
     QueuedMessage,
+    Replacement,
     Reply,
     SendStatus,
     Tally,
@@ -161,7 +162,7 @@ class AsyncNode:
         wait: float | None = None,
         file_name: str | None = None,
     ) -> SendStatus:
-        """Like `send`, to `all` other members of the private overlay or to the contacts with `tag`.
+        """Like `send`, to `all` other members of the team, or to the members and contacts with `tag`.
 
         A repeat with the same `key` adds nothing, even if the recipients have changed.
         """
@@ -387,11 +388,11 @@ class AsyncNode:
         return await self._change_contact("POST", "/unblock", {"peer": peer})
 
     async def tag(self, peer: str, *tags: str) -> Contact:
-        """Adds tags. An account without a name becomes a contact, named after the first tag."""
+        """Adds tags that only this node knows. An account without a name becomes a contact, named after the first tag."""
         return await self._change_contact("POST", "/tag", {"peer": peer, "tags": list(tags)})
 
     async def untag(self, peer: str, *tags: str) -> Contact:
-        """Removes tags."""
+        """Removes such tags."""
         return await self._change_contact("POST", "/untag", {"peer": peer, "tags": list(tags)})
 
     async def _change_contact(self, method: str, path: str, body: Mapping[str, object]) -> Contact:
@@ -406,8 +407,37 @@ class AsyncNode:
         return [parse(Member, it) for it in [overlay.get("owner_status"), *overlay["members"]] if it]
 
     async def accept_name(self, name: str) -> None:
-        """Accepts that a published name has moved to another account, which ends the error `contact/name_moved`."""
+        """Accepts that a name has moved to another account, which ends the error `contact/name_moved`."""
         await self._api.call("POST", "/v1/overlay/accept-name", None, {"name": name})
+
+    async def tag_member(self, member: str, *tags: str) -> None:
+        """Gives a member tags in the team's directory, and with them their groups. It needs an administrator."""
+        await self._api.call("POST", "/v1/overlay/tag", None, {"member": member, "tags": list(tags)})
+
+    async def untag_member(self, member: str, *tags: str) -> None:
+        """Takes tags from a member. It needs an administrator."""
+        await self._api.call("POST", "/v1/overlay/untag", None, {"member": member, "tags": list(tags)})
+
+    async def rename_member(self, member: str, name: str) -> None:
+        """Changes a member's name for the whole team. It needs an administrator."""
+        await self._api.call("POST", "/v1/overlay/rename", None, {"member": member, "name": name})
+
+    async def remove_member(self, member: str, *, keep_ticket: bool = False) -> None:
+        """Removes a member, and closes the ticket that admitted it. It needs an administrator.
+
+        With `keep_ticket`, a shared ticket stays open.
+        """
+        await self._api.call("POST", "/v1/overlay/remove", None, {"member": member, "keep_invitation": keep_ticket})
+
+    async def replace_member(
+        self, member: str, *, keep_ticket: bool = False, expires: float | None = None, urls: Iterable[str] = ()
+    ) -> Replacement:
+        """Like `remove_member`, and returns a ticket with the member's name, tags and confinement."""
+        wanted: dict[str, object] = {"member": member, "keep_invitation": keep_ticket, "urls": list(urls)}
+        if expires is not None:
+            wanted["lifetime_ms"] = round(expires * 1000)
+        report = await self._api.call("POST", "/v1/overlay/replace", None, wanted)
+        return parse(Replacement, report | {"set_aside_mails": report["set_aside_mail"]["mails"]})
 
     async def invite(
         self,
@@ -418,16 +448,20 @@ class AsyncNode:
         expires: float | None = None,
         tags: str | Iterable[str] = (),
         shared: bool = False,
+        confined: bool = False,
+        server: str | None = None,
     ) -> str:
         """Returns a ticket for `join`.
 
-        In a private overlay it is a secret, which `uses` and `expires` limit, and its user becomes the contact `name`.
-        Every user becomes a contact with `tags`. A `shared` ticket, which needs `uses`, outlasts a user's removal.
+        In a team it is a secret, which `uses` and `expires` limit. The directory gives its user `name` and `tags`. A
+        `confined` user accepts messages only from administrators. A `shared` ticket, which needs `uses`, is for a
+        fleet. With `server`, the ticket is for a server at that URL, which this node dials.
         """
-        options = [("url", url) for url in urls] + [("uses", uses), ("expires", duration(expires))]
+        options = [("url", url) for url in urls] + [("uses", uses), ("expires", duration(expires)), ("server", server)]
         flags = [f"--{flag}={value}" for flag, value in options if value is not None]
         flags += [f"--tag={tag}" for tag in ([tags] if isinstance(tags, str) else tags)]
         flags += ["--shared"] if shared else []
+        flags += ["--confined"] if confined else []
         report = await self._command("invite", *flags, "--", *([] if name is None else [name]))
         return str(report["ticket"])
 

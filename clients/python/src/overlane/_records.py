@@ -123,13 +123,36 @@ class Member:
     backlog: int | None = None
     """The messages that wait for it in this node's outbox."""
     published_name: str | None = None
-    """The name that the owner has published for it."""
+    """Its name in the team's directory."""
     moved_name: str | None = None
     """The published name that has moved to it from another account, until `accept_name`."""
     answers: bool | None = None
     """With `ping`: whether it is linked, or answers through a relay."""
     linked: bool = False
     """Whether it has a direct link to this node."""
+    confined: bool = False
+    """Whether it accepts messages only from administrators."""
+    local_tags: list[str] = field(default_factory=list)
+    """Those of its `tags` that only this node knows, and that grant nothing."""
+
+
+@dataclass(slots=True)
+class Replacement:
+    """The result of `replace_member`."""
+
+    ticket: str
+    """A secret, with which the new machine joins."""
+    did: str
+    """The account that was removed."""
+    name: str
+    tags: list[str]
+    confined: bool
+    set_aside_mails: int
+    """The mails from the old machine that servers still hold. They are delivered only if it is readmitted."""
+    groups: list[str]
+    """The groups that the old machine owned, as far as this node knows them. They must be created again."""
+    backlog: int | None = None
+    """The messages that wait for the old machine in this node's outbox."""
 
 
 @dataclass(slots=True)
