@@ -18,6 +18,20 @@ pub enum Problem {
     #[code("group/audit_unanswered")]
     #[remedy = "bring that host online, or have the owner remove it"]
     AuditUnanswered,
+    /// An account has a group's tag, and the group's owner has not admitted it yet.
+    #[code("group/awaits_owner")]
+    #[remedy = "bring the group's owner online"]
+    AwaitsOwner,
+    /// An account has lost a group's tag or left the team, and the group's owner has not changed the key yet. Until it
+    /// does, an account that is still in the team can read new posts.
+    #[code("group/removal_awaits_owner")]
+    #[remedy = "bring the group's owner online"]
+    RemovalAwaitsOwner,
+    /// The owner cannot admit an account that has the group's tag. The group has 256 members, the account's type cannot
+    /// receive group keys, or the owner has learned of its removal after a restore.
+    #[code("group/not_admitted")]
+    #[remedy = "if the group is full, divide its members between two tags; otherwise run `overlane group invite GROUP NAME` on its owner"]
+    NotAdmitted,
     /// This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.
     #[code("group/evicted_unconfirmed")]
     #[remedy = "run `{overlane} group sync GROUP`, which takes it off the list if the host has had it; to prevent \

@@ -73,6 +73,21 @@ pub enum GroupsError {
         /// The owner.
         owner: Did,
     },
+    /// The group's members are the holders of a tag, so only a change of that tag adds or removes one.
+    #[code("group/by_tag", Usage)]
+    #[remedy = "on an administrator, run `overlane member tag NAME TAG` or `overlane member untag NAME TAG`"]
+    #[error("the tag {tag:?} decides who is in this group: give or take the tag instead")]
+    ByTag {
+        /// The tag.
+        tag: String,
+    },
+    /// Only an administrator of a team can give a group to a tag, and the tag's holders join only while it is one.
+    #[code("group/not_administrator", Usage)]
+    #[remedy = "create the group on an administrator, or have the team's owner run `overlane member appoint NAME`"]
+    #[error(
+        "a group for a tag needs an administrator of a team as its owner, and this node is none"
+    )]
+    NotAdministrator,
     /// The node has joined the group but has not received the member list from a host yet.
     #[code("group/no_roster", Unreachable)]
     #[remedy = "wait until a host is reachable; `{overlane} group list` shows the last error"]

@@ -42,6 +42,12 @@ impl Groups {
             Ok(WireMessage::Tickets(name, tickets)) => {
                 self.searches.handle_tickets(from, name, tickets)
             }
+            Ok(WireMessage::AskRule(log)) => self.report_rule(from, log),
+            Ok(WireMessage::HasRule(log, rank)) => self.handle_rule_rank(from, log, rank),
+            Ok(WireMessage::Rule(bytes)) => {
+                let handled = self.handle_rule(from, bytes, now);
+                self.counters.malformed += u64::from(handled.is_err());
+            }
             Ok(WireMessage::Keys(bytes)) => self.handle_shared_keys(from, bytes),
             Ok(WireMessage::Watch(log)) => self.handle_watch(from, log),
             Ok(WireMessage::Watching(log)) => self.handle_watching(from, log),

@@ -14,7 +14,7 @@
 //!   released only after its transaction is durable.
 //! - **Fails closed.** Nothing more is released after a failed transaction.
 //! - **In order.** Readers get each stored post once, and each author's posts in the order written.
-//! - **Asked for.** Only this node's user can make it host or follow a group.
+//! - **Asked for.** Only this node's user, or an administrator of its team, can make it host or follow a group.
 //! - **Listed.** A log is served only to accounts on the current roster, and requested only from
 //!   its hosts. Any other sender costs one lookup and one short reply.
 //! - **No way back.** A removal survives a restore of the owner, as long as one node has seen it.
@@ -102,6 +102,7 @@
 //! | `group.home` | A member's primary host | `failover` | Loaded |
 //! | `group.pending` | At a host, what no other host has confirmed | `unshared` | Loaded |
 //! | `left`, `leaving` | Logs to delete, and owners to notify | `leaving` | Loaded |
+//! | `tagged` | The rules of the groups for tags | `tagged` | Loaded |
 //! | `restored` | The mark of a restore from a backup | `restored` | Loaded |
 //! | `group.syncs` | Stage, backoff and waiting requests for each host | `sync` | Begun anew |
 //! | `group.followers` | At a host, the members to notify | `state` | Rebuilt from greetings |
@@ -155,6 +156,7 @@ mod standing;
 mod state;
 mod status;
 mod sync;
+mod tagged;
 mod ticket;
 mod unsent;
 mod unshared;
@@ -219,6 +221,7 @@ pub use room_rosters::RoomRoster;
 pub use signatures::{Task, Workers};
 pub use standing::Overlay;
 pub use status::GroupStatus;
+pub use tagged::{ForTag, TagGroup};
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;
 #[doc(hidden)]
@@ -370,7 +373,8 @@ pub struct Groups {
     excluded: BTreeSet<Did>,
     /// Whether the private overlay refuses this node as removed.
     is_removed_from_overlay: bool,
-    overlay: Option<Box<dyn Overlay>>,
+    overlay: Option<Arc<dyn Overlay>>,
+    tagged: tagged::TagGroups,
     /// Where the pruning of each kind of rows continues.
     pruned_to: OrderedMap<u8, Vec<u8>>,
     /// Whether a roster has changed, or a group has come or gone, since the last [`Effect::Rosters`].
@@ -424,6 +428,7 @@ impl Groups {
         }
         if self.failure.is_none() {
             self.leaving_linked(peer, now);
+            self.offer_rules_after_link(peer, now);
         }
     }
 
@@ -472,7 +477,10 @@ impl Groups {
             self.maintain(now);
             self.prune_post_keys(now);
             self.maintain_orders(now);
+            // A suspension may have ended, or a rule may have become obsolete.
+            self.tagged.review_soon();
         }
+        self.offer_rules(now);
         self.send_leave_notices(now);
         self.delete_left();
     }
@@ -510,6 +518,7 @@ impl Groups {
     /// is due.
     pub fn flush(&mut self, now: Now) {
         self.note(now);
+        self.review_tag_groups(now);
         self.commit(now);
         if self.start_due_work(now) || self.is_order_behind() {
             self.commit(now);
@@ -545,6 +554,7 @@ impl Groups {
             self.room_due_ms,
             self.drain_due_ms(),
             self.confirmations_due_ms(),
+            self.tagged.due_ms(),
             logs,
             self.groups.values().filter_map(Group::due_ms).min(),
             left,

@@ -40,6 +40,8 @@ pub struct Own {
 pub struct Settings {
     /// A leaf refuses invitations to host a group, and polls no quiet one.
     pub is_leaf: bool,
+    /// A metered node that joins a group by its tag fetches only the posts from then on.
+    pub is_metered: bool,
     /// How long a primary host may be silent before failover. It is clamped to [`GONE_MIN_MS`] and [`GONE_MAX_MS`].
     pub host_gone_ms: u64,
     /// The limits of a group that has none of its own.
@@ -59,6 +61,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             is_leaf: false,
+            is_metered: false,
             host_gone_ms: GONE_MS,
             retention: Retention::GROUP_DEFAULT,
             entropy: None,
@@ -113,6 +116,7 @@ impl Groups {
             let ((log, _), row) = read.ok_or_else(|| corrupt(&key))?;
             leaving.insert(log, row);
         }
+        let tagged = super::tagged::TagGroups::load(&mut store, settings.is_metered)?;
         let mut logs = Logs::open(store, rules).map_err(unreadable)?;
         logs.handle_clock(now).map_err(unreadable)?;
         let mut this = Self {
@@ -152,6 +156,7 @@ impl Groups {
             pruned_to: OrderedMap::new(),
             is_removed_from_overlay: false,
             overlay: None,
+            tagged,
             has_unreported_rosters: true,
             last: now,
             failure: None,

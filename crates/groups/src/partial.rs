@@ -113,9 +113,14 @@ impl Groups {
         self.check_open()?;
         let is_repeat = self.groups.contains_key(&log);
         self.handle_request(id, crate::Ask::Join { ticket, name }, now)?;
-        if is_repeat {
-            return Ok(());
+        if !is_repeat {
+            self.fetch_from(log, from, now);
         }
+        Ok(())
+    }
+
+    /// Sets the part of a log that this node has just begun to join.
+    pub(super) fn fetch_from(&mut self, log: LogId, from: FetchFrom, now: Now) {
         let since_ms = match from {
             FetchFrom::Now => Some(now.wall_ms),
             FetchFrom::Since(since_ms) => Some(since_ms),
@@ -129,7 +134,6 @@ impl Groups {
                 ..Part::default()
             },
         );
-        Ok(())
     }
 
     pub(super) fn part(&self, log: &LogId) -> Part {

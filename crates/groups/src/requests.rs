@@ -47,6 +47,7 @@ impl Groups {
                 Reply::Ticket(Box::new(self.ticket(group)?))
             }
             Ask::Remove { group, account } => {
+                self.check_tag(LogId::group(group), account, false)?;
                 self.remove(group, account, now)?;
                 Reply::Group(Box::new(self.view(&LogId::group(group))?))
             }
@@ -161,6 +162,22 @@ impl Groups {
             let name = known.row.name.clone();
             return Err(GroupsError::KnownAlready { name });
         }
+        self.start_joining(ticket, name, now)?;
+        if let Some(group) = self.groups.get_mut(&log) {
+            group.joining.push(id);
+            self.waiting += 1;
+        }
+        Ok(())
+    }
+
+    /// Stores a group that this node lacks, and starts to ask its hosts for the roster.
+    pub(super) fn start_joining(
+        &mut self,
+        ticket: GroupTicket,
+        name: Option<String>,
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        let log = LogId::group(ticket.group);
         if self.are_all_excluded(&ticket.hosts) {
             return Err(GroupsError::HostsRemoved { name: None });
         }
@@ -176,10 +193,7 @@ impl Groups {
             hosts: ticket.hosts,
             roster: None,
         };
-        let mut group = Group::new(row);
-        group.joining.push(id);
-        self.waiting += 1;
-        self.groups.insert(log, group);
+        self.groups.insert(log, Group::new(row));
         self.has_unreported_rosters = true;
         // A group that was left may be joined again. Its posts that are not deleted yet remain.
         self.stop_leaving(log);
@@ -309,19 +323,30 @@ impl Groups {
         let known = known.ok_or(GroupsError::NotKnown { group })?;
         let owner = known.row.owner;
         let members = known.others();
+        let has_roster = known.roster.is_some();
+        if self.leave_rule(log, now)? {
+            return Ok(());
+        }
         if owner == self.did && members > 0 {
             return Err(GroupsError::OwnerStays { members });
         }
-        if owner != self.did && known.roster.is_some() {
+        if owner != self.did && has_roster {
             self.start_leaving(log, owner, now);
         }
-        let ids = self.take_requests(&log);
-        for id in ids {
+        self.delete_group(log);
+        Ok(())
+    }
+
+    /// Fails the requests that wait for a group, and forgets it.
+    pub(super) fn delete_group(&mut self, log: LogId) {
+        let group = GroupId(log.0);
+        for id in self.take_requests(&log) {
             let refused = Err(GroupsError::NotKnown { group });
             self.held.push(super::Effect::Answer(id, refused));
         }
         self.forget_group(log);
-        Ok(())
+        // Another group may be waiting for its name.
+        self.tagged.review_soon();
     }
 
     fn take_requests(&mut self, log: &LogId) -> Vec<AskId> {

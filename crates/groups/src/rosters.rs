@@ -42,6 +42,7 @@ impl Groups {
             self.audit_only_later_posts(&log, now)?;
         }
         self.has_unreported_rosters = true;
+        self.tagged.review_soon();
         self.take_key(log, &roster);
         self.take_members(log, &roster);
         if let Some(group) = self.groups.get_mut(&log) {
@@ -242,6 +243,7 @@ impl Groups {
             if self.check(emptied).is_ok() {
                 self.logs.put_row(key(LEFT_ROWS, &log, &[]), None);
                 self.left.remove(&log);
+                self.tagged.review_soon();
             }
         }
     }
@@ -254,7 +256,10 @@ impl Groups {
         let group = GroupId(log.0);
         match self.remove(group, from, now) {
             // The reply is sent once the removal is durable. Until then the member retries.
-            Ok(()) => drop(self.send(from, &WireMessage::NotHere(log))),
+            Ok(()) => {
+                self.forget_admission(log, from);
+                self.send(from, &WireMessage::NotHere(log));
+            }
             Err(error) => {
                 tracing::warn!(%group, %from, %error, "cannot remove a departing member from the roster");
             }

@@ -36,6 +36,7 @@
 //! | `b8`, log, post | a refused post of this node's, as it was signed |
 //! | `b9`, log | `[1, posts]`: how many of those were dropped at the limit |
 //! | `bd`, log, place in the log divided by 256 (8) | `1`, then the newest date of those posts in Unix milliseconds (8) |
+//! | `e0`, log | `[1, signed rule, [member, …], [server, …], declines hosting, ended_ms]`: the rule of a group for a tag |
 //!
 //! Row `9c` is `[1, next number, [run, …], end of the runs in 9e, is shifted, [[term, first number], …], examined below,
 //! inherited below, last hole, [[author, place], …] whose held posts are due, is catching up,
@@ -90,6 +91,7 @@ pub(super) const UNSHARED_ROWS: u8 = 0xb7;
 pub(super) const REFUSED_POST_ROWS: u8 = 0xb8;
 pub(super) const DROPPED_ROWS: u8 = 0xb9;
 pub(super) const DATE_ROWS: u8 = 0xbd;
+pub(super) const TAG_RULE_ROWS: u8 = 0xe0;
 
 record! {
     /// One group.

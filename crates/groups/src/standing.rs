@@ -3,8 +3,11 @@
 //! Invariant: one check decides that a node is out. Its posts and its waiting readers then fail, and none of its reads
 //! is current.
 
+use std::sync::Arc;
+
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster};
+use overlane_core::seal::SealingKey;
 use overlane_logs::LogId;
 
 use super::rows::{REMOVED_ROWS, key};
@@ -14,10 +17,37 @@ use super::{AskId, Effect, GroupEvent, Groups, GroupsError, Now, PAUSE_MS};
 
 const ROW_VERSION: u8 = 1;
 
-/// The accounts that this node can exchange messages with.
+/// The accounts that this node can exchange messages with, and what their team's directory says of them.
 pub trait Overlay: std::fmt::Debug + Send + Sync {
     /// Whether this account is one of them.
     fn has(&self, account: Did) -> bool;
+
+    /// The team's owner and administrators. An open network has none.
+    fn administrators(&self) -> Vec<Did>;
+
+    /// A member's tags; `None` if the directory has no entry for it here.
+    fn tags(&self, account: Did) -> Option<Vec<String>>;
+
+    /// The members that have a tag.
+    fn tagged(&self, tag: &str) -> Vec<Did>;
+
+    /// The key that a member's group keys are sealed to, if the directory has it.
+    fn sealing_key(&self, account: Did) -> Option<SealingKey>;
+
+    /// Whether this node runs on old state, and may have forgotten a removal.
+    fn is_suspended(&self) -> bool;
+
+    /// Whether a member has a tag.
+    fn has_tag(&self, account: Did, tag: &str) -> bool {
+        let tags = self.tags(account);
+        tags.is_some_and(|tags| tags.iter().any(|own| own == tag))
+    }
+
+    /// Whether a member is known to lack a tag.
+    fn has_lost_tag(&self, account: Did, tag: &str) -> bool {
+        let tags = self.tags(account);
+        tags.is_some_and(|tags| tags.iter().all(|own| own != tag))
+    }
 }
 
 impl Group {
@@ -56,8 +86,9 @@ impl Groups {
     }
 
     /// Without it, any account may host a group.
-    pub fn set_overlay(&mut self, overlay: Box<dyn Overlay>) {
+    pub fn set_overlay(&mut self, overlay: Arc<dyn Overlay>) {
         self.overlay = Some(overlay);
+        self.tagged.review_soon();
     }
 
     /// Checks that a node which may have a group's first roster is in this node's overlay.

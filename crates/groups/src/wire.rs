@@ -71,6 +71,12 @@ record! {
         AskTickets(&'a str) = 90,
         /// `[91, name, tickets]`: to these, starting with the one of that name.
         Tickets(&'a str, Vec<super::GroupTicket> [max super::discovery::TICKETS_MAX]) = 91,
+        /// `[92, log]`: which rule do you have for this group?
+        AskRule(LogId) = 92,
+        /// `[93, log, rank]`: the one of this revision; 0 for none, and the highest number for one that has ended.
+        HasRule(LogId, u64) = 93,
+        /// `[94, rule]`: a later one, signed by the group's owner.
+        Rule(&'a [u8]) = 94,
         /// `[5, log]`: remove me from the roster.
         Leave(LogId) = 5,
         /// `[6, log]`: the group is unknown here, or its roster does not list you.
@@ -277,6 +283,9 @@ mod tests {
                 request: 1,
                 denied: vec![[2; 32]; AUDIT_POSTS_MAX],
             },
+            WireMessage::AskRule(log),
+            WireMessage::HasRule(log, u64::MAX),
+            WireMessage::Rule(&small),
             WireMessage::Leave(log),
             WireMessage::NotHere(log),
             WireMessage::AskEarlier {

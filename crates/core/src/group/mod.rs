@@ -23,6 +23,7 @@ mod history;
 mod key;
 mod post;
 mod roster;
+mod tag_rule;
 mod verifier;
 
 pub use error::GroupError;
@@ -33,4 +34,5 @@ pub use roster::{
     GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, GroupId, Membership, ROSTER_TTL_MAX_MS, Roster,
     RosterSubject,
 };
+pub use tag_rule::{SignedTagRule, TagRule};
 pub use verifier::{POST_DELEGATIONS_MAX, PostFacts, PostVerifier, ValidPost};

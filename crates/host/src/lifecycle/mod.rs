@@ -149,7 +149,7 @@ impl Host {
 
     /// Updates the readiness and the stop, once every output has been carried out. Returns whether there are new outputs.
     pub fn advance(&mut self, now: Now) -> bool {
-        let has_told_groups = self.peer.review_own_removal(now);
+        let has_told_groups = self.peer.review_own_removal(now) | self.peer.review_team(now);
         let state = &mut self.lifecycle;
         state.sources.is_wanted |= self.peer.take_live_wants_ready();
         // The stop needs the rest of the state, and the turn borrows the pings.

@@ -6,7 +6,7 @@ use overlane_core::Did;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_logs::LogStore;
 use overlane_peer::groups::{GroupDrain, Groups, Overlay};
-use overlane_peer::membership::{Gate, Removals};
+use overlane_peer::membership::{Gate, Membership, Removals};
 use overlane_peer::{Heard, Now};
 
 use super::{Failure, Machine};
@@ -34,6 +34,9 @@ pub struct GroupMachine {
     /// For reads outside a round. A request goes through [`current`](Self::current).
     pub groups: Groups,
     removals: Removals,
+    gate: Gate,
+    /// The membership that the groups have last been brought in line with.
+    seen: Option<Arc<Membership>>,
     /// Reported after the effects of its round.
     drain: Option<GroupDrain>,
     is_count_due: bool,
@@ -50,19 +53,27 @@ impl Overlay for Members {
 
 impl GroupMachine {
     pub(crate) fn new(mut groups: Groups, gate: Gate) -> Self {
-        groups.set_overlay(Box::new(Members(gate.clone())));
+        groups.set_overlay(Arc::new(Members(gate.clone())));
         Self {
             groups,
-            removals: Removals::new(gate),
+            removals: Removals::new(gate.clone()),
+            gate,
+            seen: None,
             drain: None,
             is_count_due: false,
         }
     }
 
-    /// The groups without the overlay's removed members, so that no post after a removal uses a key that the account has.
+    /// The groups without the accounts that have left the team or lost a group's tag, so that no later post uses a key
+    /// that such an account has.
     pub fn current(&mut self, now: Now) -> &mut Groups {
         if let Some(removed) = self.removals.poll() {
             self.groups.exclude(removed, now);
+        }
+        let current = self.gate.current();
+        if current.as_ref().map(Arc::as_ptr) != self.seen.as_ref().map(Arc::as_ptr) {
+            self.seen = current;
+            self.groups.handle_team_change(now);
         }
         &mut self.groups
     }
@@ -85,6 +96,7 @@ impl Machine for GroupMachine {
             GroupInput::Peer(Heard::RemovedFromOverlay(is_removed)) => {
                 groups.set_removed_from_overlay(is_removed)
             }
+            GroupInput::Peer(Heard::Team(servers)) => groups.handle_servers(servers),
             GroupInput::Peer(Heard::Unlinked(remote)) => groups.handle_unlinked(remote, now),
             GroupInput::Peer(Heard::Said { to, result }) => groups.handle_said(to, result, now),
             GroupInput::Message(from, body, account) => {

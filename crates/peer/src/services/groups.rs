@@ -9,19 +9,23 @@
 //!   faster than this one's disk writes gets backpressure, as from a slow application.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use overlane_core::group::GroupId;
 use overlane_core::replay::Now;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::{Coded, Did};
 use overlane_groups::GROUPS_NAMESPACE;
-use overlane_policy::membership::Gate;
+use overlane_policy::membership::{Gate, Membership};
 
 use super::context::{Context, Service};
 use super::{Inbound, SendResult, Services, namespace_of};
 use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::{Delivery, Effect, Peer, SendId};
+
+/// How often the team's servers are listed between new links, in milliseconds.
+const SERVERS_EVERY_MS: u64 = 1_000;
 
 /// An input for the worker of the groups.
 #[derive(Debug)]
@@ -42,6 +46,8 @@ pub enum Heard {
     Behind(GroupId),
     /// The private overlay has begun or ceased to refuse this node as removed.
     RemovedFromOverlay(bool),
+    /// The team's membership or its servers have changed. These are the servers.
+    Team(Vec<Did>),
     /// One of the worker's sends finished.
     Said {
         /// The destination.
@@ -58,6 +64,11 @@ pub(super) struct GroupService {
     slots: Option<VecDeque<InboundLane>>,
     /// What the worker was last told in [`Heard::RemovedFromOverlay`].
     is_removed_from_overlay: bool,
+    /// The state at the last [`Heard::Team`].
+    membership: Option<Arc<Membership>>,
+    servers: Vec<Did>,
+    /// When the servers are next listed, on the monotonic clock.
+    servers_due_ms: u64,
 }
 
 impl Peer {
@@ -107,6 +118,29 @@ impl Peer {
         has_changed
     }
 
+    /// Notifies the worker if the team's membership or its servers have changed. Returns whether it did.
+    #[doc(hidden)]
+    pub fn review_team(&mut self, now: Now) -> bool {
+        let Some(membership) = self.policies.gate().current() else {
+            return false;
+        };
+        let state = &mut self.services.groups;
+        let seen = state.membership.as_ref();
+        let mut has_changed = seen.is_none_or(|seen| !Arc::ptr_eq(seen, &membership));
+        state.membership = Some(membership);
+        if state.servers_due_ms <= now.steady_ms {
+            state.servers_due_ms = now.steady_ms.saturating_add(SERVERS_EVERY_MS);
+            let servers = self.ring.proven_servers();
+            has_changed |= servers != state.servers;
+            state.servers = servers;
+        }
+        if has_changed {
+            let servers = state.servers.clone();
+            notify(&mut Context::new(self, now), Heard::Team(servers));
+        }
+        has_changed
+    }
+
     /// Whether the messages of groups go to their worker.
     pub(crate) fn carries_groups(&self) -> bool {
         self.services.groups.slots.is_some()
@@ -146,6 +180,7 @@ impl Service for GroupService {
     }
 
     fn link_up(cx: &mut Context<'_, Self>, remote: Did) {
+        cx.state().servers_due_ms = 0;
         notify(cx, Heard::Linked(remote));
     }
 

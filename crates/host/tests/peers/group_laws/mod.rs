@@ -29,4 +29,5 @@ mod scenes;
 mod slow_paths;
 mod standing;
 mod starts;
+mod tags;
 mod unshared;

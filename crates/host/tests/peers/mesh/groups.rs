@@ -80,6 +80,7 @@ impl GroupWorker {
         let next = std::mem::take(&mut self.next);
         let mut setup = super::setup();
         (setup.is_leaf, setup.host_gone_ms) = (next.is_leaf, next.host_gone_ms);
+        setup.is_metered = next.is_metered;
         let parts = overlane_host::setup::GroupParts {
             store: overlane_logs::AnyLogs::new(store.reopened()),
             own,

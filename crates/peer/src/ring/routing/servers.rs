@@ -266,6 +266,16 @@ impl RingState {
         servers
     }
 
+    /// The [servers](Self::servers) that this node was given, or that have passed a test. A member's own claim is not enough.
+    pub(crate) fn proven_servers(&self) -> Vec<Did> {
+        let state = &self.routing.servers;
+        let mut servers = self.servers();
+        servers.retain(|node| {
+            state.preference(*node) <= Preference::Spare || state.tested.contains(node)
+        });
+        servers
+    }
+
     /// Whether other nodes may count this one among their [servers](Self::servers).
     pub(crate) fn is_server(&self) -> bool {
         let routing = &self.routing;
