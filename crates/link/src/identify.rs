@@ -36,11 +36,8 @@ impl Links {
     }
 
     /// The account that the node at `url` claims.
-    pub(super) async fn identify(
-        &self,
-        url: &NodeUrl,
-        deadline: Duration,
-    ) -> Result<Did, HttpError> {
+    #[doc(hidden)]
+    pub async fn identify(&self, url: &NodeUrl, deadline: Duration) -> Result<Did, HttpError> {
         let mut call = Call::new(Method::POST, OFFER_PATH);
         call.headers
             .insert(PROBE_HEADER, HeaderValue::from_static("1"));

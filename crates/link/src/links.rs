@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
 use super::admission::Admission;
+use super::claims::Forwarder;
 use super::config::{EVENTS_WAITING_MAX, LinkConfig, SHUTDOWN_DEADLINE};
 use super::connection::WebRtc;
 use super::count::Held;
@@ -173,6 +174,7 @@ pub(super) struct Shared {
     pub(super) policies: OnceLock<Policies>,
     /// Judges the credentials in offers and answers; set once, before the first link.
     pub(super) admission: OnceLock<Arc<dyn Admission>>,
+    pub(super) forwarder: Forwarder,
     pub(super) web: WebConfig,
     pub(super) nat: Arc<NatState>,
 }
@@ -354,6 +356,7 @@ impl Links {
             epoch: Instant::now(),
             policies: OnceLock::new(),
             admission: OnceLock::new(),
+            forwarder: Forwarder::default(),
             web,
         };
         let links = Self {

@@ -320,9 +320,9 @@ named! {
         IgnoredBlock = "ignored-block",
         /// A replaced node keeps the delegation of its lost disk.
         StaleDelegation = "stale-delegation",
-        /// A restored owner publishes its old contacts as new choices.
+        /// A restored owner publishes its old names as new choices.
         RedatedNames = "redated-names",
-        /// Nodes follow a name that has moved, without asking.
+        /// The owner's node moves a name without an order.
         SilentMoves = "silent-moves",
     }
 }

@@ -1,6 +1,6 @@
 """A client of the Overlane daemon: `Node` blocks, and `AsyncNode` has the same methods for asyncio."""
 
-from ._blocking import Consumer, Group, GroupLive, Live, LiveListener, Node, Presence, Subscription
+from ._blocking import Consumer, Group, GroupLive, Live, LiveListener, Node, Presence, Subscription, Table
 from ._consumer import AsyncConsumer, ErrorReply, Park, Retry
 from ._files import Fetched, Share, ShareStatus
 from ._groups import (
@@ -41,6 +41,7 @@ from ._records import (
     Tally,
 )
 from ._rooms import AsyncGroupLive, AsyncPresence, PresenceChange
+from ._tables import AsyncTable, Entry, Listing, Lookup, Marker
 
 __all__ = [
     "AsyncConsumer",
@@ -54,11 +55,13 @@ __all__ = [
     "AsyncPresence",
     "AsyncRemote",
     "AsyncSubscription",
+    "AsyncTable",
     "Batch",
     "Body",
     "Call",
     "Consumer",
     "Contact",
+    "Entry",
     "ErrorReply",
     "Fault",
     "Fetched",
@@ -67,9 +70,12 @@ __all__ = [
     "GroupLive",
     "Invitation",
     "JoinStart",
+    "Listing",
     "Live",
     "LiveListener",
     "LiveMessage",
+    "Lookup",
+    "Marker",
     "Member",
     "Message",
     "Method",
@@ -99,6 +105,7 @@ __all__ = [
     "Start",
     "Subscription",
     "SubscriptionStatus",
+    "Table",
     "Tally",
     "TimeLimitExceeded",
     "UnsentPost",

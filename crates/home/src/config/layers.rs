@@ -32,7 +32,11 @@ const NON_KEY_VARIABLES: &[&str] = &[
 ];
 
 /// The keys that stored files may still set, and that have no effect.
-const RETIRED_KEYS: [&str; 2] = ["compatibility", "limits.key_tables_max_bytes"];
+const RETIRED_KEYS: [&str; 3] = [
+    "compatibility",
+    "limits.key_tables_max_bytes",
+    "overlay.names",
+];
 
 /// The variables that decide whether an enrolling node is private.
 const ENROLMENT_VARIABLES: [&str; 3] = [
@@ -173,7 +177,8 @@ impl Settings {
     pub fn all(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|spec| Setting {
             name: spec.name,
-            value: values::shown(&self.config, spec).map(|it| it.to_string().trim().to_owned()),
+            value: values::shown(&self.config, spec)
+                .map(|value| value.to_string().trim().to_owned()),
             origin: self.origin(spec.key),
         })
     }

@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::advertise::advertise;
 use super::args::Invite;
+use super::join::NodeTicket;
 use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{members, peers, request};
 
@@ -59,25 +60,34 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         let failure = Failure::from(MembershipError::NotPrivate);
         return Err(failure.and("it has no owner to confine a node to"));
     }
+    if !is_private && asked.server.is_some() {
+        let failure = Failure::from(MembershipError::NotPrivate);
+        return Err(failure.and("it needs no ticket for a server, only `peer add URL`"));
+    }
     if let Some(name) = &asked.name {
         check_guest_name(home, &valid_name(name)?, is_private, output);
     }
     let listed = request::wait_for(client.send(op::URLS))?;
     let (own_name, addresses) = (listed.name, listed.addresses);
-    let urls: Vec<String> = if given.is_empty() {
-        listed.urls
-    } else {
+    let mut urls: Vec<String> = if !given.is_empty() {
         let list = peers::named(&given.join(URL_SEPARATOR))?;
         advertise(&client, &list);
         list.split(URL_SEPARATOR).map(str::to_owned).collect()
+    } else if is_private {
+        // The node chooses among its own URLs and its servers'.
+        Vec::new()
+    } else {
+        listed.urls
     };
-    if urls.is_empty() {
+    if urls.is_empty() && !is_private {
         let message = "this node does not listen; pass the URL at which others reach it with --url";
         return Err(Failure::new("ticket/no_url", Fault::Usage, message));
     }
     let (did, network) = (report.identity.did, report.identity.network);
     let (ticket, terms) = if is_private {
         let (ticket, terms) = issue(&client, asked, &urls)?;
+        let named = NodeTicket::parse(&ticket)?.url()?;
+        urls = named.split(URL_SEPARATOR).map(str::to_owned).collect();
         (ticket, Some(terms))
     } else {
         let invalid = |_| {
@@ -103,7 +113,7 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     };
     output.answer(&invited, |invited| invited.ticket.clone())?;
     // A program gets the URLs, and often connects nodes on one machine.
-    if !output.json {
+    if !output.json && asked.server.is_none() {
         if stderr().is_terminal() {
             show_addresses(&invited.urls, &addresses, given.is_empty());
         }
@@ -120,7 +130,9 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
             "invitation {id} admits {accounts} until {expiry}; keep the ticket secret"
         ));
     }
-    if output.is_terminal() {
+    if asked.server.is_some() && !output.json {
+        notice("next, on the server, while this node runs: overlane start TICKET");
+    } else if output.is_terminal() {
         notice("next, on the newcomer's machine: overlane start TICKET");
     }
     Ok(Done::Yes)
@@ -156,7 +168,9 @@ fn warn_of_urls(invited: &Invited, peers: &[PeerReport], overlane: &str) {
                 && peer.url.split(URL_SEPARATOR).any(|dialled| dialled == *url)
         })
     };
-    if let Some(url) = invited.urls.iter().find(leads_elsewhere) {
+    // In a private overlay, that node forwards the claim.
+    let is_open = invited.terms.is_none();
+    if is_open && let Some(url) = invited.urls.iter().find(leads_elsewhere) {
         notice(format_args!(
             "warning: {url} is another node's address, but a newcomer must dial this machine; invite on that node instead"
         ));
@@ -165,31 +179,28 @@ fn warn_of_urls(invited: &Invited, peers: &[PeerReport], overlane: &str) {
         notice(format_args!(
             "  run `{overlane} start --listen 0.0.0.0`, and invite again"
         ));
+        if !is_open {
+            notice(format_args!(
+                "  or add a server: {overlane} invite NAME --server URL"
+            ));
+        }
     }
 }
 
 /// Warns if the account that uses the ticket will not get this name.
 fn check_guest_name(home: &Home, name: &str, is_private: bool, output: &Output) {
     let overlane = &output.overlane;
-    let team = super::team::saved(home);
-    // A team's owner refuses a published name that is in use, and takes one back from a removed member.
-    let is_managed = team
-        .as_ref()
-        .is_some_and(|team| team.is_owner() && team.names().find(name).is_some());
     if !is_private {
         notice(format_args!(
             "warning: only a private overlay learns who uses a ticket; name that node later: {overlane} contact add {name} DID"
         ));
-    } else if names::load(home).is_ok_and(|contacts| contacts.list().resolve(name, []).is_ok())
-        && !is_managed
+    } else if let Ok(contacts) = names::load(home).map(|contacts| contacts.list())
+        && let Ok(found) = contacts.resolve(name, [])
+        && contacts.name(found.did).is_some()
+        && contacts.published_name(found.did).is_none()
     {
         notice(format_args!(
-            "warning: {name} is already a contact, and no other account gets that name; to free it: {overlane} contact remove {name}"
-        ));
-    } else if team.is_some_and(|team| team.is_admin() && !team.is_owner()) {
-        notice(format_args!(
-            "note: only the owner publishes names; once {name} has joined, run this on the owner's node: \
-             overlane member rename DID {name}"
+            "warning: {name} is already a contact, which wins on this node; to free the name: {overlane} contact remove {name}"
         ));
     }
 }
@@ -201,6 +212,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
         .expires
         .map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
     (request.uses, request.urls) = (asked.uses, urls.to_vec());
+    request.server = asked.server.as_deref().map(peers::named).transpose()?;
     request.name.clone_from(&asked.name);
     request.tags.clone_from(&asked.tags);
     request.confined = asked.confined.then_some(true);

@@ -1,4 +1,4 @@
-mod entitlement;
+mod forwarding;
 mod gossip;
 mod governance;
 mod names;

@@ -52,8 +52,9 @@ mod postgres;
 mod queue_stats;
 mod repair;
 mod restoring;
+pub(crate) mod server;
 mod stores;
-pub(crate) mod team;
+mod team;
 mod tenancy;
 
 use std::ops::Deref;

@@ -200,7 +200,7 @@ impl Node {
     }
 
     /// Call it before a read, so that no change after that read is missed.
-    fn next_change(&self, group: GroupId) -> oneshot::Receiver<()> {
+    pub(super) fn next_change(&self, group: GroupId) -> oneshot::Receiver<()> {
         self.shared.ask(move |driver, reply| {
             driver
                 .group_readers

@@ -30,4 +30,5 @@ mod slow_paths;
 mod standing;
 mod starts;
 mod tags;
+mod tables;
 mod unshared;
