@@ -604,29 +604,31 @@ export class OverlaneNode {
 
   /**
    * Creates a group that this node owns and hosts. With `existOk`, it may own one of this name already.
+   * With `forTag`, which needs an administrator, every member of the team with that tag is in the group. With `history`,
+   * it can read the posts from before it got the tag.
    * @param {string} name
-   * @param {{ existOk?: boolean, onlyOwnerPosts?: boolean }} [options] `onlyOwnerPosts` cannot be changed later.
+   * @param {{ existOk?: boolean, onlyOwnerPosts?: boolean, forTag?: string, history?: boolean }} [options] None can be changed later.
    * @returns {Promise<Group>}
    */
-  async createGroup(name, { existOk, onlyOwnerPosts, ...unknown } = {}) {
+  async createGroup(name, { existOk, onlyOwnerPosts, forTag, history, ...unknown } = {}) {
     refuseUnknown("createGroup", unknown);
-    return this.#create({ name, kind: onlyOwnerPosts ? "owner_log" : "log" }, existOk);
+    return this.#create({ name, kind: onlyOwnerPosts ? "owner_log" : "log", for_tag: forTag, history }, existOk);
   }
 
   /**
-   * Creates a table that this node owns and hosts. Only the owner writes, and the `writers` once they are invited.
+   * Creates a table that this node owns and hosts. Only the owner writes, and the `writers` once they are members.
    * @param {string} name
-   * @param {{ existOk?: boolean, writers?: string[] }} [options]
+   * @param {{ existOk?: boolean, writers?: string[], forTag?: string }} [options]
    * @returns {Promise<Table<Group>>}
    */
-  async createTable(name, { existOk, writers, ...unknown } = {}) {
+  async createTable(name, { existOk, writers, forTag, ...unknown } = {}) {
     refuseUnknown("createTable", unknown);
-    const group = await this.#create({ name, kind: "table", writers }, existOk);
+    const group = await this.#create({ name, kind: "table", writers, for_tag: forTag }, existOk);
     return new Table(this.#groups.tableSource(group.id), group);
   }
 
   /**
-   * @param {{ name: string, kind: string, writers?: string[] | undefined }} json
+   * @param {{ name: string, kind: string, [option: string]: unknown }} json
    * @param {boolean | undefined} existOk
    */
   async #create(json, existOk) {

@@ -33,6 +33,10 @@ pub enum Problem {
     #[code("group/not_admitted")]
     #[remedy = "if the group is full, divide its members between two tags; otherwise run `overlane group invite GROUP NAME` on its owner"]
     NotAdmitted,
+    /// A tag gives this node a group, whose name another group on this node has.
+    #[code("group/name_in_use")]
+    #[remedy = "if you no longer need the other group, run `{overlane} group leave NAME`; to keep both, join with the owner's `overlane group ticket NAME` and `{overlane} group join TICKET --name OTHER`"]
+    NameInUse,
     /// This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.
     #[code("group/evicted_unconfirmed")]
     #[remedy = "run `{overlane} group sync GROUP`, which takes it off the list if the host has had it; to prevent \

@@ -84,6 +84,11 @@ pub enum GroupsError {
         /// The tag.
         tag: String,
     },
+    /// The text cannot be a tag.
+    #[code("group/bad_tag", Usage)]
+    #[remedy = "use a tag as `{overlane} member list` shows it"]
+    #[error("a tag is one word of up to 32 letters, digits and `-_.@`")]
+    BadTag,
     /// Only an administrator of a team can give a group to a tag, and the tag's holders join only while it is one.
     #[code("group/not_administrator", Usage)]
     #[remedy = "create the group on an administrator, or have the team's owner run `overlane member appoint NAME`"]

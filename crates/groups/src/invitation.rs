@@ -73,8 +73,11 @@ impl Groups {
         });
         let mut accounts = asked.members.keys().chain(&asked.hosts);
         accounts.try_for_each(|account| self.check_allowed(*account))?;
-        let mut members = asked.members.keys();
-        members.try_for_each(|member| self.check_tag(log, *member, true))?;
+        for member in asked.members.keys() {
+            if !terms.writers.contains(member) && !asked.writers.contains(member) {
+                self.check_tag(log, *member, true)?;
+            }
+        }
         let mut joiners = OrderedMap::new();
         for (&account, &key) in &asked.members {
             match before.has(&account, Role::Member) {

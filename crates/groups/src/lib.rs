@@ -157,8 +157,8 @@ mod standing;
 mod state;
 mod status;
 mod sync;
-mod tagged;
 mod tables;
+mod tagged;
 mod terms;
 mod ticket;
 mod unsent;
@@ -225,13 +225,13 @@ pub use room_rosters::RoomRoster;
 pub use signatures::{Task, Workers};
 pub use standing::Overlay;
 pub use status::GroupStatus;
-pub use tagged::{ForTag, TagGroup};
 #[doc(hidden)]
 pub use tables::EntryBody;
 pub use tables::{
     BadTableCursor, Lookup, TABLE_KEY_MAX_BYTES, TABLE_VALUE_MAX_BYTES, TableChanges, TableCursor,
     TableEntry, TableError, TablePage, TableWrite,
 };
+pub use tagged::TagGroup;
 pub use terms::GroupOptions;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;

@@ -116,7 +116,11 @@ impl Groups {
             kind,
             mut hosts,
             writers,
+            for_tag,
+            history,
         } = options;
+        let rule = for_tag.map(|tag| self.draft_rule(&tag, history));
+        let rule = rule.transpose()?;
         let name = self.check_name(&name)?;
         hosts.iter().try_for_each(|it| self.check_allowed(*it))?;
         let drawn = self.draw();
@@ -144,6 +148,9 @@ impl Groups {
         {
             self.groups.remove(&log);
             return Err(refused);
+        }
+        if let Some(rule) = rule {
+            self.start_rule(log, rule, now)?;
         }
         self.view(&log)
     }

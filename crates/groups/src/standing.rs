@@ -28,6 +28,9 @@ pub trait Overlay: std::fmt::Debug + Send + Sync {
     /// A member's tags; `None` if the directory has no entry for it here.
     fn tags(&self, account: Did) -> Option<Vec<String>>;
 
+    /// The form in which the directory stores a tag; `None` if the text is no tag.
+    fn stored_tag(&self, text: &str) -> Option<String>;
+
     /// The members that have a tag.
     fn tagged(&self, tag: &str) -> Vec<Did>;
 
@@ -41,12 +44,6 @@ pub trait Overlay: std::fmt::Debug + Send + Sync {
     fn has_tag(&self, account: Did, tag: &str) -> bool {
         let tags = self.tags(account);
         tags.is_some_and(|tags| tags.iter().any(|own| own == tag))
-    }
-
-    /// Whether a member is known to lack a tag.
-    fn has_lost_tag(&self, account: Did, tag: &str) -> bool {
-        let tags = self.tags(account);
-        tags.is_some_and(|tags| tags.iter().all(|own| own != tag))
     }
 }
 

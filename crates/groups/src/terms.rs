@@ -18,6 +18,10 @@ pub struct GroupOptions {
     pub hosts: Vec<Did>,
     /// The accounts that may write to a table besides its owner, once they are members.
     pub writers: Vec<Did>,
+    /// The tag whose holders in the team are its members. Only an administrator may set it.
+    pub for_tag: Option<String>,
+    /// With `for_tag`: whether a member can read the posts from before it got the tag.
+    pub history: bool,
 }
 
 impl GroupOptions {
@@ -32,6 +36,20 @@ impl GroupOptions {
     #[must_use]
     pub fn host(mut self, account: Did) -> Self {
         self.hosts.push(account);
+        self
+    }
+
+    /// Makes every member of the team that has this tag a member of the group, and the team's servers its hosts.
+    #[must_use]
+    pub fn for_tag(mut self, tag: impl Into<String>) -> Self {
+        self.for_tag = Some(tag.into());
+        self
+    }
+
+    /// Lets the holders of the tag read the earlier posts.
+    #[must_use]
+    pub fn history(mut self, history: bool) -> Self {
+        self.history = history;
         self
     }
 

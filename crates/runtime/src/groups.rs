@@ -27,7 +27,7 @@ mod tables;
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 use overlane_peer::groups::{Ask, Reply};
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 pub use invitation::GroupInvitation;
 pub use overlane_core::group::{GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, GroupId, POST_BODY_MAX_BYTES};
@@ -46,7 +46,7 @@ pub use joining::JoinOptions;
 pub use overlane_delivery::{SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX};
 pub use overlane_peer::groups::{
     Backlog, BadGroupCursor, CursorPage, FetchFrom, Gap, GroupCursor, GroupRetention, GroupStatus,
-    UnsentPost, Unshared,
+    TagGroup, UnsentPost, Unshared,
 };
 pub use overlane_peer::groups::{
     BadTableCursor, GroupKind, GroupOptions, Lookup, TABLE_KEY_MAX_BYTES, TABLE_VALUE_MAX_BYTES,
@@ -63,6 +63,9 @@ pub use tables::{Table, TableEvent, TableWatch};
 
 use crate::node::Node;
 use crate::runtime::GroupWatch;
+
+/// How often a search for a group looks again, while the group may be in flight.
+const ARRIVAL_POLL: Duration = Duration::from_millis(20);
 
 /// A handle to one of a node's groups. Dropping it does not leave the group.
 ///
@@ -155,19 +158,28 @@ impl Node {
         Group { node, id }
     }
 
-    /// Finds a group by its local name or its id.
+    /// Finds a group by its local name or its id. For 5 seconds after this node has got a tag, it waits for a missing
+    /// group, which that tag may bring.
     ///
     /// # Errors
     /// The group store is unavailable.
     pub async fn find_group(&self, name: &str) -> Result<Option<Group>, GroupsError> {
-        let text = name.to_owned();
-        let found = self.parts().groups.query(move |groups, _| {
-            let id = hex::FromHex::from_hex(&text).ok().map(GroupId);
-            let known = id.filter(|id| groups.view_of(*id).is_ok());
-            Ok(known.or_else(|| groups.find(&text)))
-        });
-        let found = found.await?;
-        Ok(found.map(|id| self.group(id)).filter(Group::is_granted))
+        loop {
+            let text = name.to_owned();
+            let found = self.parts().groups.query(move |groups, now| {
+                let id = hex::FromHex::from_hex(&text).ok().map(GroupId);
+                let known = id.filter(|id| groups.view_of(*id).is_ok());
+                let known = known.or_else(|| groups.find(&text));
+                // Until its roster arrives, a group has neither a kind nor a key.
+                let is_ready =
+                    known.is_some_and(|id| groups.view_of(id).is_ok_and(|view| view.revision > 0));
+                Ok((is_ready || !groups.expects_groups(now)).then_some(known))
+            });
+            if let Some(found) = found.await? {
+                return Ok(found.map(|id| self.group(id)).filter(Group::is_granted));
+            }
+            sleep(ARRIVAL_POLL).await;
+        }
     }
 
     /// Lists this node's groups.

@@ -11,7 +11,7 @@ use overlane_link::socket::SharedPort;
 use overlane_peer::groups::{Ask, Reply};
 use tokio::sync::broadcast;
 
-use crate::groups::{GroupEvent, GroupNumbers, GroupStatus, GroupsError};
+use crate::groups::{GroupEvent, GroupNumbers, GroupStatus, GroupsError, TagGroup};
 use crate::servers::Servers;
 use crate::{Diagnosis, Node, NodeError, RoleStatus};
 
@@ -127,6 +127,22 @@ impl<'a> Inspect<'a> {
             Reply::Numbers(numbers) => Ok(numbers),
             _ => Err(GroupsError::Closed),
         }
+    }
+
+    /// The groups for tags that this node knows of, with the changes that wait for their owners.
+    ///
+    /// # Errors
+    /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
+    pub async fn tag_groups(self) -> Result<Vec<TagGroup>, GroupsError> {
+        let groups = &self.0.parts().groups;
+        if !groups.is_open() {
+            return Ok(Vec::new());
+        }
+        let mut found = groups.query(|groups, _| Ok(groups.tag_groups())).await?;
+        if let Some(grant) = self.0.grant() {
+            found.retain(|found| grant.groups.contains(&found.group));
+        }
+        Ok(found)
     }
 
     /// Returns the [`status`](crate::groups::Group::status) of every group. It is empty if the node has no group store.

@@ -152,14 +152,31 @@ class Node:
         """Sends and receives messages that are never stored, such as readings and cursors."""
         return Live(self, self._node.live(namespace))
 
-    def create_group(self, name: str, *, exist_ok: bool = False, only_owner_posts: bool = False) -> "Group":
-        """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already."""
-        creating = self._node.create_group(name, exist_ok=exist_ok, only_owner_posts=only_owner_posts)
+    def create_group(
+        self,
+        name: str,
+        *,
+        exist_ok: bool = False,
+        only_owner_posts: bool = False,
+        for_tag: str | None = None,
+        history: bool = False,
+    ) -> "Group":
+        """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already.
+
+        With `for_tag`, which needs an administrator, every member of the team with that tag is in the group. With
+        `history`, it can read the posts from before it got the tag.
+        """
+        creating = self._node.create_group(
+            name, exist_ok=exist_ok, only_owner_posts=only_owner_posts, for_tag=for_tag, history=history
+        )
         return Group(self, self._run(creating))
 
-    def create_table(self, name: str, *, exist_ok: bool = False, writers: Iterable[str] = ()) -> "Table":
-        """Like `create_group`, for a table. Only the owner writes, and the `writers` once they are invited."""
-        return Table(self, self._run(self._node.create_table(name, exist_ok=exist_ok, writers=writers)))
+    def create_table(
+        self, name: str, *, exist_ok: bool = False, writers: Iterable[str] = (), for_tag: str | None = None
+    ) -> "Table":
+        """Like `create_group`, for a table. Only the owner writes, and the `writers` once they are members."""
+        creating = self._node.create_table(name, exist_ok=exist_ok, writers=writers, for_tag=for_tag)
+        return Table(self, self._run(creating))
 
     def table(self, name: str) -> "Table":
         """Finds a table of this node by its name or id. `join_group` joins one."""

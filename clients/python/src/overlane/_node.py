@@ -476,23 +476,40 @@ class AsyncNode:
             raise OverlaneError(failure["error"], failure["fault"], failure["message"])
         return str(report["did"])
 
-    async def create_group(self, name: str, *, exist_ok: bool = False, only_owner_posts: bool = False) -> AsyncGroup:
-        """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already."""
-        return AsyncGroup(self, await self._create(name, "owner_log" if only_owner_posts else "log", [], exist_ok))
+    async def create_group(
+        self,
+        name: str,
+        *,
+        exist_ok: bool = False,
+        only_owner_posts: bool = False,
+        for_tag: str | None = None,
+        history: bool = False,
+    ) -> AsyncGroup:
+        """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already.
 
-    async def create_table(self, name: str, *, exist_ok: bool = False, writers: Iterable[str] = ()) -> AsyncTable:
-        """Like `create_group`, for a table. Only the owner writes, and the `writers` once they are invited."""
+        With `for_tag`, which needs an administrator, every member of the team with that tag is in the group. With
+        `history`, it can read the posts from before it got the tag.
+        """
+        kind = "owner_log" if only_owner_posts else "log"
+        wanted = {"name": name, "kind": kind, "for_tag": for_tag, "history": history}
+        return AsyncGroup(self, await self._create(wanted, exist_ok))
+
+    async def create_table(
+        self, name: str, *, exist_ok: bool = False, writers: Iterable[str] = (), for_tag: str | None = None
+    ) -> AsyncTable:
+        """Like `create_group`, for a table. Only the owner writes, and the `writers` once they are members."""
         if isinstance(writers, str):
             raise TypeError("writers is a list of peers")
-        return AsyncTable(self, await self._create(name, "table", list(writers), exist_ok))
+        wanted = {"name": name, "kind": "table", "for_tag": for_tag, "writers": list(writers)}
+        return AsyncTable(self, await self._create(wanted, exist_ok))
 
-    async def _create(self, name: str, kind: str, writers: list[str], exist_ok: bool) -> Any:
+    async def _create(self, wanted: Mapping[str, Any], exist_ok: bool) -> Any:
         try:
-            return await self._api.call("POST", "/v1/groups", None, {"name": name, "kind": kind, "writers": writers})
+            return await self._api.call("POST", "/v1/groups", None, wanted)
         except OverlaneError as error:
             if exist_ok and error.code == "group/name_taken":
-                report = await find_group(self, name)
-                if report["owned"] and report["kind"] == kind:
+                report = await find_group(self, wanted["name"])
+                if report["owned"] and report["kind"] == wanted["kind"]:
                     return report
             raise
 

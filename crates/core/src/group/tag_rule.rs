@@ -11,7 +11,7 @@ const VERSION: u8 = 1;
 const TEXT_MAX_BYTES: usize = 256;
 
 record! {
-    /// `[1, nonce, name, tag, history, is_ended, revision, members, hosts]`.
+    /// `[1, nonce, name, tag, is_table, history, is_ended, revision, members, hosts, writers]`.
     #[derive(Debug, Clone, Default, PartialEq, Eq)]
     pub struct TagRule: [VERSION else "tag rule: version"] {
         /// With the signer, it gives the group's ID. Only the owner can therefore sign a rule for a group.
@@ -20,16 +20,20 @@ record! {
         pub name: String [max TEXT_MAX_BYTES],
         /// The tag, as unchecked text.
         pub tag: String [max TEXT_MAX_BYTES],
+        /// Whether the group is a table.
+        pub is_table: bool,
         /// Whether a newcomer gets the keys of the earlier posts.
         pub history: bool,
         /// Whether the owner has deleted the group.
         pub is_ended: bool,
-        /// The revision of the roster that the next two fields repeat.
+        /// The revision of the roster that the remaining fields repeat.
         pub revision: u64,
         /// The members.
         pub members: Vec<Did> [max GROUP_MEMBERS_MAX],
         /// The hosts.
         pub hosts: Vec<Did> [max GROUP_HOSTS_MAX],
+        /// The writers of a table, which are members without the tag too.
+        pub writers: Vec<Did> [max GROUP_MEMBERS_MAX],
     }
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::counted;
 use super::groups::GroupReport;
+use super::groups::tagged::TagGroupReport;
 
 /// All groups of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +16,8 @@ use super::groups::GroupReport;
 pub struct GroupsReport {
     /// The groups.
     pub groups: Vec<ListedGroupReport>,
+    /// The groups for tags that this node knows of, as an administrator, a host or a holder of the tag.
+    pub tagged: Vec<TagGroupReport>,
 }
 
 /// A group and its problems.
@@ -142,7 +145,11 @@ pub struct PostGapReport {
 }
 
 impl GroupsReport {
-    pub(super) fn new(groups: Vec<GroupReport>, statuses: &[GroupStatus]) -> Self {
+    pub(super) fn new(
+        groups: Vec<GroupReport>,
+        statuses: &[GroupStatus],
+        tagged: Vec<TagGroupReport>,
+    ) -> Self {
         let by_name = statuses.iter().map(|status| (&status.name, status));
         let by_name: BTreeMap<_, _> = by_name.collect();
         let with_status = |group: GroupReport| {
@@ -160,7 +167,7 @@ impl GroupsReport {
             })
         };
         let groups = groups.into_iter().filter_map(with_status).collect();
-        Self { groups }
+        Self { groups, tagged }
     }
 }
 

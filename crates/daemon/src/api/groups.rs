@@ -9,6 +9,7 @@ pub(super) mod retention;
 pub(super) mod rooms;
 pub(super) mod subscriptions;
 pub(super) mod tables;
+pub(super) mod tagged;
 pub(super) mod unsent;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use overlane_runtime::groups::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use self::tagged::TagGroupReport;
 use super::error::ApiError;
 use super::extract::Answer;
 use super::group_status::{GroupRemovalReport, GroupsReport};
@@ -112,6 +114,12 @@ pub struct CreateGroupRequest {
     /// The accounts that may write to a table besides its owner, once they are invited.
     #[serde(default)]
     pub writers: Vec<String>,
+    /// The tag whose holders are its members, with the team's servers as hosts. Only an administrator may set it.
+    #[serde(default)]
+    pub for_tag: Option<String>,
+    /// With `for_tag`: whether a member can read the posts from before it got the tag.
+    #[serde(default)]
+    pub history: bool,
 }
 
 /// A request to remove an account from a group.
@@ -317,18 +325,28 @@ pub(super) struct ListParams {
 }
 
 pub(super) async fn list(daemon: Shared, params: ListParams) -> Answer<GroupsReport> {
-    let mut groups = daemon.node.groups().await?;
-    if let Some(name) = params.group {
-        let wanted = daemon.node.find_group(&name).await?.map(|group| group.id());
+    let node = &daemon.node;
+    // The search comes first, because it may wait for the group.
+    let wanted = match &params.group {
+        Some(name) => Some(node.find_group(name).await?.map(|group| group.id())),
+        None => None,
+    };
+    let mut groups = node.groups().await?;
+    let mut tagged = node.inspect().tag_groups().await?;
+    if let Some(wanted) = wanted {
         groups.retain(|view| Some(view.group) == wanted);
+        tagged.retain(|tagged| Some(tagged.group) == wanted);
     }
+    let tagged = tagged.iter().map(|group| TagGroupReport::of(node, group));
     let groups = groups.iter().map(report).collect();
     let statuses = daemon.node.inspect().group_statuses().await?;
-    Ok(GroupsReport::new(groups, &statuses))
+    Ok(GroupsReport::new(groups, &statuses, tagged.collect()))
 }
 
 pub(super) async fn create(daemon: Shared, asked: CreateGroupRequest) -> Answer<GroupReport> {
     let mut options = GroupOptions::default().kind(asked.kind);
+    options.for_tag = asked.for_tag;
+    options.history = asked.history;
     options.hosts = try_join_all(asked.hosts.iter().map(|host| daemon.resolve(host))).await?;
     options.writers = try_join_all(
         asked

@@ -124,6 +124,7 @@ pub use groups::tables::{
     ChangesReport, DeleteKeysRequest, GetKeyRequest, KeyReport, KeysReport, KeysWritten,
     ListKeysRequest, PutKeysRequest, TableEntryReport, TablePut, WatchKeysRequest,
 };
+pub use groups::tagged::TagGroupReport;
 pub use groups::unsent::{UnsentPostReport, UnsentPostsReport, UnsentPostsRequest};
 pub use groups::{
     CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, LeftReport,

@@ -26,7 +26,6 @@ use super::standing::Overlay;
 use super::{FetchFrom, GroupTicket, Groups, GroupsError, LEAVING_MS};
 use crate::Now;
 
-pub use owner::ForTag;
 pub use status::TagGroup;
 
 /// How long after it gets a tag a node expects that tag's groups, in milliseconds.
@@ -104,9 +103,26 @@ impl KnownRule {
         let rule = self.rule();
         // An owner that has lost its store gets the group back from a host.
         account == self.owner()
-            || rule.members.contains(&account) && team.has_tag(account, &rule.tag)
+            || rule.members.contains(&account) && is_entitled(account, rule, team)
             || rule.hosts.contains(&account) && !self.declines_hosting
     }
+}
+
+/// Whether a rule gives its group to an account.
+fn is_entitled(account: Did, rule: &TagRule, team: &dyn Overlay) -> bool {
+    team.has_tag(account, &rule.tag) || rule.writers.contains(&account) && team.has(account)
+}
+
+/// All such accounts.
+fn entitled(rule: &TagRule, team: &dyn Overlay) -> OrderedSet<Did> {
+    let writers = rule.writers.iter().copied();
+    let writers = writers.filter(|&writer| team.has(writer));
+    team.tagged(&rule.tag).into_iter().chain(writers).collect()
+}
+
+/// Whether the directory shows that an account is not one of them. It shows nothing of an account without an entry.
+fn is_unentitled(account: Did, rule: &TagRule, team: &dyn Overlay) -> bool {
+    team.tags(account).is_some() && !is_entitled(account, rule, team)
 }
 
 /// Orders the rules of one group. A node without a rule has rank 0.
@@ -219,8 +235,10 @@ impl Groups {
             name: rule.name.clone(),
             url: None,
         };
+        // A table has no history to leave out.
+        let is_partial = self.tagged.is_metered && !rule.is_table;
         let joined = self.start_joining(ticket, None, now);
-        if joined.is_ok() && self.tagged.is_metered {
+        if joined.is_ok() && is_partial {
             self.fetch_from(log, FetchFrom::Now, now);
         }
         if let Some(known) = self.tagged.rules.get_mut(&log) {
@@ -278,7 +296,7 @@ impl Groups {
             };
             return self.sign_rule(log, ended, now).map(|()| true);
         }
-        if known.is_in_force(&*team) && team.has_tag(self.did, &rule.tag) {
+        if known.is_in_force(&*team) && is_entitled(self.did, &rule, &*team) {
             return Err(GroupsError::ByTag { tag: rule.tag });
         }
         if rule.hosts.contains(&self.did) {

@@ -10,41 +10,32 @@ use overlane_core::group::{
 use overlane_core::identity::Life;
 use overlane_logs::LogId;
 
+use super::{entitled, is_unentitled};
 use crate::owner::Occasion;
 use crate::standing::Overlay;
+use crate::state::Group;
 use crate::{Admissions, Groups, GroupsError, Now};
 
-/// Gives a new group to every member of the team that has a tag.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ForTag {
-    /// The tag, in the form that the directory stores.
-    pub tag: String,
-    /// Whether a member can read the posts from before it got the tag.
-    pub history: bool,
-}
-
 impl Groups {
-    /// Checks that this node may create a group for a tag.
-    pub(crate) fn check_administrator(&self) -> Result<(), GroupsError> {
+    /// The rule with which this node may create a group for a tag.
+    pub(crate) fn draft_rule(&self, tag: &str, history: bool) -> Result<TagRule, GroupsError> {
         let team = self.overlay.as_ref();
-        if team.is_some_and(|team| team.administrators().contains(&self.did)) {
-            return Ok(());
-        }
-        Err(GroupsError::NotAdministrator)
+        let team = team.filter(|team| team.administrators().contains(&self.did));
+        let tag = team.ok_or(GroupsError::NotAdministrator)?.stored_tag(tag);
+        Ok(TagRule {
+            tag: tag.ok_or(GroupsError::BadTag)?,
+            history,
+            ..TagRule::default()
+        })
     }
 
     /// Signs the first rule of a group that this node has just created, and applies it.
     pub(crate) fn start_rule(
         &mut self,
         log: LogId,
-        asked: ForTag,
+        rule: TagRule,
         now: Now,
     ) -> Result<(), GroupsError> {
-        let rule = TagRule {
-            tag: asked.tag,
-            history: asked.history,
-            ..TagRule::default()
-        };
         self.renew_rule(log, rule, now)?;
         self.review_tag_groups(now);
         Ok(())
@@ -84,9 +75,12 @@ impl Groups {
         if group.row.owner != self.did || group.roster.is_none() {
             return;
         }
-        let rule = known.rule().clone();
+        let rule = TagRule {
+            writers: writers_of(group),
+            ..known.rule().clone()
+        };
         let applied = self
-            .remove_untagged(log, &rule.tag, team, now)
+            .remove_untagged(log, &rule, team, now)
             .and_then(|()| self.admit_tagged(log, &rule, team, now));
         let revision = self.groups.get(&log).map_or(0, |group| group.revision());
         let signed = if revision > rule.revision {
@@ -102,13 +96,13 @@ impl Groups {
     fn remove_untagged(
         &mut self,
         log: LogId,
-        tag: &str,
+        rule: &TagRule,
         team: &dyn Overlay,
         now: Now,
     ) -> Result<(), GroupsError> {
         let own = self.did;
         let mut untagged = self.members_of(log);
-        untagged.retain(|&member| member != own && team.has_lost_tag(member, tag));
+        untagged.retain(|&member| member != own && is_unentitled(member, rule, team));
         if !untagged.is_empty() {
             let mut history = self.own_history(GroupId(log.0))?;
             for &member in &untagged {
@@ -124,7 +118,7 @@ impl Groups {
         };
         let before = known.admitted.len() + known.servers.len();
         let admitted = &mut known.admitted;
-        admitted.retain(|&member| !team.has_lost_tag(member, tag));
+        admitted.retain(|&member| !is_unentitled(member, rule, team));
         admitted.retain(|member| !self.excluded.contains(member));
         // A removal ends both roles, so a server returns as a host only.
         let is_gone = |server: &Did| untagged.contains(server) || self.excluded.contains(server);
@@ -150,7 +144,7 @@ impl Groups {
         if team.is_suspended() {
             return Ok(());
         }
-        let newcomers = team.tagged(&rule.tag).into_iter();
+        let newcomers = entitled(rule, team).into_iter();
         let newcomers = newcomers
             .filter(|account| !members.contains(account) && !known.admitted.contains(account))
             .filter_map(|account| Some((account, team.sealing_key(account)?)))
@@ -164,7 +158,7 @@ impl Groups {
             members: newcomers.collect(),
             hosts: servers.collect(),
             earlier_posts: rule.history,
-            skips_former: false,
+            ..Admissions::default()
         };
         self.admit(GroupId(log.0), &admissions, now)?;
         self.record_admissions(log, &admissions);
@@ -206,6 +200,8 @@ impl Groups {
             revision: group.revision(),
             members: self.members_of(log),
             hosts: group.hosts().to_vec(),
+            is_table: group.is_table(),
+            writers: writers_of(group),
             ..rule
         };
         self.sign_rule(log, rule, now)
@@ -226,6 +222,12 @@ impl Groups {
         self.install_rule(log, signed, now);
         Ok(())
     }
+}
+
+fn writers_of(group: &Group) -> Vec<Did> {
+    let mut writers = group.terms().writers;
+    writers.truncate(GROUP_MEMBERS_MAX);
+    writers
 }
 
 /// Appends accounts, and drops the oldest ones beyond `max`.

@@ -10,7 +10,7 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Backoff, Did};
 use overlane_logs::LogId;
 
-use super::{TagGroups, rank};
+use super::{TagGroups, entitled, rank};
 use crate::standing::Overlay;
 use crate::wire::WireMessage;
 use crate::{EVERY_MS, GROUPS_MAX, Groups, Now, PAUSE_MS};
@@ -68,7 +68,7 @@ impl Groups {
         let mut recipients = OrderedSet::new();
         // The recipients would refuse the rule of an owner that is no administrator.
         if rule.hosts.contains(&self.did) && administrators.contains(&known.owner()) {
-            recipients.extend(team.tagged(&rule.tag));
+            recipients.extend(entitled(rule, team));
             recipients.extend(rule.hosts.iter().chain(&administrators));
             recipients.retain(|&account| account != self.did && team.has(account));
         }

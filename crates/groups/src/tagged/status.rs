@@ -4,7 +4,7 @@ use overlane_core::Did;
 use overlane_core::group::{GROUP_MEMBERS_MAX, GroupId};
 use overlane_logs::LogId;
 
-use super::KnownRule;
+use super::{KnownRule, entitled, is_entitled, is_unentitled};
 use crate::standing::Overlay;
 use crate::{Groups, GroupsError};
 
@@ -55,16 +55,16 @@ impl Groups {
         } else {
             rule.members.clone()
         };
-        let mut joining = team.tagged(&rule.tag);
+        let mut joining = Vec::from_iter(entitled(rule, team));
         joining.retain(|account| !members.contains(account));
         let mut leaving = members.clone();
         leaving.retain(|&member| {
             member != owner
-                && (team.has_lost_tag(member, &rule.tag) || self.excluded.contains(&member))
+                && (is_unentitled(member, rule, team) || self.excluded.contains(&member))
         });
         // The others are not sent every revision, so they would report changes that are long done.
         if !rule.hosts.contains(&self.did) && !team.administrators().contains(&self.did) {
-            if !team.has_tag(self.did, &rule.tag) {
+            if !is_entitled(self.did, rule, team) {
                 return None;
             }
             joining.retain(|&account| account == self.did);

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::identity::{AccountKey, Signer};
+use overlane_core::seal::SealingKey;
 use overlane_logs::LogStore;
 use overlane_peer::groups::{GroupDrain, Groups, Overlay};
-use overlane_peer::membership::{Gate, Membership, Removals};
+use overlane_peer::membership::{Gate, Membership, Removals, folded_name, is_name};
 use overlane_peer::{Heard, Now};
 
 use super::{Failure, Machine};
@@ -48,6 +49,38 @@ struct Members(Gate);
 impl Overlay for Members {
     fn has(&self, account: Did) -> bool {
         self.0.check(account).is_ok()
+    }
+
+    fn administrators(&self) -> Vec<Did> {
+        let Some(team) = self.0.current().filter(|team| !team.is_closed()) else {
+            return Vec::new();
+        };
+        team.admins().chain([team.owner()]).collect()
+    }
+
+    fn tags(&self, account: Did) -> Option<Vec<String>> {
+        let team = self.0.current()?;
+        team.names().entry(account)?;
+        // An entry may arrive before the roster that admits its account.
+        team.check(account).ok()?;
+        Some(team.tags_of(account).map(str::to_owned).collect())
+    }
+
+    fn stored_tag(&self, text: &str) -> Option<String> {
+        Some(folded_name(text)).filter(|tag| is_name(tag))
+    }
+
+    fn tagged(&self, tag: &str) -> Vec<Did> {
+        let team = self.0.current();
+        team.iter().flat_map(|team| team.tagged(tag)).collect()
+    }
+
+    fn sealing_key(&self, account: Did) -> Option<SealingKey> {
+        SealingKey::of_account(self.0.current()?.names().key(account)?)
+    }
+
+    fn is_suspended(&self) -> bool {
+        self.0.is_suspended()
     }
 }
 

@@ -10,6 +10,7 @@ mod refused;
 mod retention;
 mod subscriptions;
 mod tables;
+pub(super) mod tagged;
 mod who;
 
 use std::io::IsTerminal;
@@ -43,13 +44,14 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
         Groups::Create {
             group,
             only_owner_posts,
+            history,
         } => {
             let kind = if only_owner_posts {
                 GroupKind::OwnerLog
             } else {
                 GroupKind::Log
             };
-            return create(home, group, kind, Vec::new(), output);
+            return create(home, group, kind, Vec::new(), history, output);
         }
         Groups::List => {
             let report = request::send(home, op::LIST_GROUPS)?;
@@ -66,6 +68,10 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
                 for full in &report.groups {
                     let group = &full.group;
                     let mut fields = fields(group);
+                    let mut tagged = report.tagged.iter();
+                    if let Some(tagged) = tagged.find(|tagged| tagged.group == group.group) {
+                        fields.field("for tag", &tagged.tag);
+                    }
                     if let Some(fetch) = full.fetch {
                         fields.field("fetches", join::part_in_words(fetch));
                     }
@@ -154,14 +160,16 @@ fn create(
     args: GroupCreate,
     kind: GroupKind,
     writers: Vec<String>,
+    history: bool,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let GroupCreate { name, hosts } = args;
     let asked = CreateGroupRequest {
-        name,
-        hosts,
+        name: args.name,
+        hosts: args.hosts,
         kind,
         writers,
+        for_tag: args.for_tag,
+        history,
     };
     let made = request::send(home, op::CREATE_GROUP.with(&asked))?;
     output.answer(&made, |made| {
@@ -174,14 +182,20 @@ fn create(
         };
         let mut text = Text::new(format_args!("created the {noun} {}", made.name));
         let member = if output.is_terminal() { "NAME" } else { "DID" };
+        let add = match &asked.for_tag {
+            Some(tag) => format!("member tag NAME {}", shell_word(tag.trim())),
+            None => format!("group invite {name} {member}"),
+        };
         text.detail("id", &made.group)
-            .line(format_args!(
-                "to add a member: {overlane} group invite {name} {member}"
-            ))
+            .line(format_args!("to add a member: {overlane} {add}"))
             .append(how_to_use(made, output));
         text
     })?;
-    hosts::advise_second_host(home, &made, output);
+    if asked.for_tag.is_none() {
+        hosts::advise_second_host(home, &made, output);
+    } else {
+        tagged::warn_of_waiting(home);
+    }
     Ok(Done::Yes)
 }
 
@@ -306,13 +320,15 @@ struct Leaving {
 /// Leaves a group, asking for confirmation first if data would be lost.
 fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done, Failure> {
     let overlane = &output.overlane;
-    let known = find(listed(home)?, &group);
+    let report = listed(home)?;
+    let tagged = report.tagged.clone();
+    let known = find(report, &group);
     let leftovers = known
         .as_ref()
         .map(|known| subscriptions::of_group(home, known))
         .unwrap_or_default();
     let loss = |known: &GroupReport| {
-        loses(known)
+        loses(known, tagged.iter().any(|rule| rule.group == known.group))
             .or_else(|| refused_loss(home, known))
             .or_else(|| subscriptions::unread_loss(&leftovers, known))
     };
@@ -356,11 +372,14 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
 }
 
 /// Describes what is lost permanently if this node leaves, or `None` if others keep the group.
-fn loses(group: &GroupReport) -> Option<String> {
+fn loses(group: &GroupReport, is_for_tag: bool) -> Option<String> {
     let others = group.members.iter().chain(&group.hosts);
     let alone = others.into_iter().all(|it| *it == group.owner);
     let name = &group.name;
     match (group.owned, group.waiting) {
+        (true, _) if is_for_tag => Some(format!(
+            "you own {name}: it ends for every holder of its tag, and is deleted here and at the servers"
+        )),
         (true, _) if alone => Some(format!(
             "you own {name} and no other node has it: its keys and {} will be deleted permanently. Ownership \
              cannot be transferred; to keep the posts, export them with `group log --json`",

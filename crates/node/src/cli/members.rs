@@ -88,6 +88,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                 );
             }
             note_set_aside_mail(&report, did.trim(), output);
+            super::groups::tagged::warn_of_waiting(home);
             stranded_notes(home, output).into_iter().for_each(notice);
         }
         Member::Readmit { did, discard_mail } => {

@@ -1,6 +1,8 @@
 //! Changes the team's directory, and keeps it complete.
 
 use std::collections::BTreeMap;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use overlane_core::Did;
@@ -32,7 +34,7 @@ pub struct Replacement {
     pub set_aside_mail: SetAsideMail,
     /// The messages to the old machine in this node's outbox; `None` if the outbox was not read.
     pub backlog: Option<u64>,
-    /// The local names of this node's groups that the old machine owned. They must be created again.
+    /// The names of the groups that the old machine owned, as far as this node knows them. They must be created again.
     pub groups: Vec<String>,
 }
 
@@ -116,6 +118,10 @@ impl Members {
         let entry = team.names().entry(member);
         let entry = entry.ok_or(MembershipError::Unlisted(member))?;
         let options = options.confined(entry.enrolment.is_confined);
+        // The removal makes this node forget the rules that the member has signed.
+        let for_tags = self.0.inspect().tag_groups().await.unwrap_or_default();
+        let for_tags = for_tags.into_iter();
+        let for_tags = for_tags.map(|group| (group.group, (group.owner, group.name)));
         let invitation = self
             .0
             .issue(&options, move |team, invitation, signer, now_ms| {
@@ -125,7 +131,9 @@ impl Members {
         self.warn_of_open_invitations(member);
         // The ticket cannot be retrieved again, so no failed store may keep it from the caller.
         let mail = self.administration().set_aside_mail(member).await;
-        let groups = self.0.groups().await.unwrap_or_default().into_iter();
+        let joined = self.0.groups().await.unwrap_or_default().into_iter();
+        let joined = joined.map(|group| (group.group, (group.owner, group.name)));
+        let groups = BTreeMap::from_iter(for_tags.chain(joined)).into_values();
         let mut members = self.list().await.unwrap_or_default().into_iter();
         Ok(Replacement {
             invitation,
@@ -136,8 +144,7 @@ impl Members {
                 .find(|listed| listed.did == member)
                 .and_then(|listed| listed.backlog),
             groups: groups
-                .filter(|group| group.owner == member)
-                .map(|group| group.name)
+                .filter_map(|(owner, name)| (owner == member).then_some(name))
                 .collect(),
         })
     }

@@ -1,5 +1,7 @@
 //! Checks for posts and subscriptions that are stuck or lost.
 
+use overlane_peer::groups::codes::Problem;
+
 use super::words::{HOSTS_REMOVED, how_to_leave, shell_word, to_do};
 use super::{Facts, Running, Severity, Step};
 use crate::api::groups::problems::{AT_LIMIT, UNSHARED, UNSHARED_REMOVAL};
@@ -27,7 +29,14 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
                 "the host deletes nothing, and takes no posts from authors who have used their share",
                 Severity::Warning,
             ),
-            _ => ("it holds up no post", Severity::Routine),
+            Problem::AUDIT_UNANSWERED => ("it holds up no post", Severity::Routine),
+            // The owner may be a laptop that sleeps.
+            Problem::AWAITS_OWNER => ("newcomers cannot use the group yet", Severity::Routine),
+            Problem::REMOVAL_AWAITS_OWNER => (
+                "a member that has lost the tag can still read new posts",
+                Severity::Warning,
+            ),
+            _ => ("holders of the tag lack the group", Severity::Warning),
         };
         Step::good("groups", TRIED, &warning.message)
             .but(severity, meaning, remedy)

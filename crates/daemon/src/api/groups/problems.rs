@@ -129,6 +129,10 @@ pub(in crate::api) async fn survey(node: &Node, patience: Option<Duration>) -> S
         listed(node.inspect().group_statuses(), patience),
         listed(subscriptions.list(), patience)
     );
+    let tagged = listed(node.inspect().tag_groups(), patience).await;
+    let tagged = tagged
+        .iter()
+        .flat_map(|group| super::tagged::warnings(node, group));
     let contacts = node.contacts().list();
     let unshared = statuses
         .iter()
@@ -137,6 +141,7 @@ pub(in crate::api) async fn survey(node: &Node, patience: Option<Duration>) -> S
     Survey {
         problems: find(node, &views, &statuses, &subscriptions),
         warnings: unshared
+            .chain(tagged)
             .chain(audits)
             .chain(statuses.iter().filter_map(at_limit))
             .collect(),

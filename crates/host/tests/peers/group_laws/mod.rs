@@ -29,6 +29,6 @@ mod scenes;
 mod slow_paths;
 mod standing;
 mod starts;
-mod tags;
 mod tables;
+mod tags;
 mod unshared;

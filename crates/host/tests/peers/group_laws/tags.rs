@@ -9,7 +9,7 @@ use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did};
 use overlane_peer::groups::{
-    Ask, FetchFrom, ForTag, GroupView, Overlay, Reply, TagGroup, WireMessage,
+    Ask, FetchFrom, GroupKind, GroupOptions, GroupView, Overlay, Reply, TagGroup, WireMessage,
 };
 
 use super::fixture::{Net, sealing_key};
@@ -48,6 +48,10 @@ impl Overlay for Shared {
 
     fn tags(&self, account: Did) -> Option<Vec<String>> {
         self.read().tags.remove(&account)
+    }
+
+    fn stored_tag(&self, text: &str) -> Option<String> {
+        Some(text.to_lowercase())
     }
 
     fn tagged(&self, tag: &str) -> Vec<Did> {
@@ -130,10 +134,15 @@ impl Team {
     }
 
     fn try_create(&mut self, node: usize, history: bool) -> Result<GroupId, &'static str> {
-        let tag = "shop".to_owned();
-        let reply = self
-            .net
-            .asked(node, create_for("prices", ForTag { tag, history }));
+        self.create_with(node, GroupOptions::default().history(history))
+    }
+
+    fn create_with(&mut self, node: usize, options: GroupOptions) -> Result<GroupId, &'static str> {
+        let ask = Ask::CreateWith {
+            name: "prices".to_owned(),
+            options: options.for_tag("Shop"),
+        };
+        let reply = self.net.asked(node, ask);
         let Reply::Group(view) = reply.map_err(|error| error.code())? else {
             panic!("it is no group")
         };
@@ -375,4 +384,27 @@ fn law_a_host_that_leaves_stays_out_and_a_deleted_group_ends_everywhere() {
     team.net.asked(SHOP, Ask::Leave { group }).unwrap();
     team.net.run_for(5_000);
     assert_eq!(team.net.groups(SHOP).find("prices"), Some(successor));
+}
+
+#[test]
+fn law_a_table_for_a_tag_has_its_writers_as_members() {
+    let mut team = Team::new(9);
+    let office = team.did(OFFICE);
+    let options = GroupOptions::default()
+        .kind(GroupKind::Table)
+        .writer(office);
+    let group = team.create_with(OWNER, options).unwrap();
+    for node in [SHOP, OFFICE] {
+        let view = team.view(node, group).unwrap();
+        assert!(view.member && view.kind == GroupKind::Table);
+        assert_eq!(view.writers, [office]);
+    }
+
+    let account = office;
+    team.net
+        .asked(OWNER, Ask::Remove { group, account })
+        .unwrap();
+    team.net.run_for(130_000);
+    assert!(team.view(OFFICE, group).unwrap().removed);
+    assert_eq!(team.status(OWNER).joining, []);
 }

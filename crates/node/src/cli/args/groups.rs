@@ -12,13 +12,18 @@ use overlane_runtime::input::{
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Groups {
     /// Create a group that this node owns and hosts
-    #[command(after_help = "Example: overlane group create team")]
+    #[command(
+        after_help = "Examples:\n  overlane group create chat\n  overlane group create news --for shop --history --only-owner-posts"
+    )]
     Create {
         #[command(flatten)]
         group: GroupCreate,
         /// Let members only read; this cannot be changed later
         #[arg(long)]
         only_owner_posts: bool,
+        /// Let a member read the posts from before it got the tag
+        #[arg(long, requires = "for_tag")]
+        history: bool,
     },
     /// List groups with their hosts, post counts and latest errors
     #[command(after_help = "Example: overlane group list --json")]
@@ -180,6 +185,9 @@ pub(in crate::cli) struct GroupCreate {
     /// Another node that may host it once it has joined; can be repeated
     #[arg(long = "host", value_name = "DID")]
     pub(in crate::cli) hosts: Vec<String>,
+    /// Give it to every member of the team that has this tag, now or later; needs an administrator
+    #[arg(long = "for", value_name = "TAG")]
+    pub(in crate::cli) for_tag: Option<String>,
 }
 
 #[derive(Debug, Args)]

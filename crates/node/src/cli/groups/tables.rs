@@ -32,7 +32,7 @@ const WATCH_WAIT: Duration = Duration::from_secs(1);
 pub(in crate::cli) fn tables(home: &Home, asked: Tables, output: &Output) -> Result<Done, Failure> {
     match asked {
         Tables::Create { group, writers } => {
-            super::create(home, group, GroupKind::Table, writers, output)
+            super::create(home, group, GroupKind::Table, writers, false, output)
         }
         Tables::Put {
             table,

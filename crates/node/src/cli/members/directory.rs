@@ -7,6 +7,7 @@ use overlane_daemon::api::{
 };
 use overlane_node::home::Home;
 
+use crate::cli::groups::tagged;
 use crate::cli::output::{Done, Failure, Output, names, notice};
 use crate::cli::request;
 
@@ -45,6 +46,7 @@ pub(super) fn retag(
             output.overlane
         ));
     }
+    tagged::warn_of_waiting(home);
     Ok(())
 }
 
@@ -89,6 +91,7 @@ pub(super) fn replace(
     super::stranded_notes(home, output)
         .into_iter()
         .for_each(notice);
+    tagged::warn_of_waiting(home);
     if !report.groups.is_empty() {
         notice(format_args!(
             "warning: the old machine owned {}, which must be created again: {}",
