@@ -23,6 +23,7 @@ mod history;
 mod key;
 mod post;
 mod roster;
+mod tag_rule;
 mod terms;
 mod verifier;
 
@@ -34,5 +35,6 @@ pub use roster::{
     GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, GroupId, Membership, ROSTER_TTL_MAX_MS, Roster,
     RosterSubject,
 };
+pub use tag_rule::{SignedTagRule, TagRule};
 pub use terms::{GroupKind, TABLE_WRITERS_MAX, Terms};
 pub use verifier::{POST_DELEGATIONS_MAX, PostFacts, PostVerifier, ValidPost};

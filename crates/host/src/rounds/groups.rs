@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::identity::{AccountKey, Signer};
+use overlane_core::seal::SealingKey;
 use overlane_logs::LogStore;
 use overlane_peer::groups::{GroupDrain, Groups, Overlay};
-use overlane_peer::membership::{Gate, Removals};
+use overlane_peer::membership::{Gate, Membership, Removals, folded_name, is_name};
 use overlane_peer::{Heard, Now};
 
 use super::{Failure, Machine};
@@ -34,6 +35,9 @@ pub struct GroupMachine {
     /// For reads outside a round. A request goes through [`current`](Self::current).
     pub groups: Groups,
     removals: Removals,
+    gate: Gate,
+    /// The membership that the groups have last been brought in line with.
+    seen: Option<Arc<Membership>>,
     /// Reported after the effects of its round.
     drain: Option<GroupDrain>,
     is_count_due: bool,
@@ -46,23 +50,63 @@ impl Overlay for Members {
     fn has(&self, account: Did) -> bool {
         self.0.check(account).is_ok()
     }
+
+    fn administrators(&self) -> Vec<Did> {
+        let Some(team) = self.0.current().filter(|team| !team.is_closed()) else {
+            return Vec::new();
+        };
+        team.admins().chain([team.owner()]).collect()
+    }
+
+    fn tags(&self, account: Did) -> Option<Vec<String>> {
+        let team = self.0.current()?;
+        team.names().entry(account)?;
+        // An entry may arrive before the roster that admits its account.
+        team.check(account).ok()?;
+        Some(team.tags_of(account).map(str::to_owned).collect())
+    }
+
+    fn stored_tag(&self, text: &str) -> Option<String> {
+        Some(folded_name(text)).filter(|tag| is_name(tag))
+    }
+
+    fn tagged(&self, tag: &str) -> Vec<Did> {
+        let team = self.0.current();
+        team.iter().flat_map(|team| team.tagged(tag)).collect()
+    }
+
+    fn sealing_key(&self, account: Did) -> Option<SealingKey> {
+        SealingKey::of_account(self.0.current()?.names().key(account)?)
+    }
+
+    fn is_suspended(&self) -> bool {
+        self.0.is_suspended()
+    }
 }
 
 impl GroupMachine {
     pub(crate) fn new(mut groups: Groups, gate: Gate) -> Self {
-        groups.set_overlay(Box::new(Members(gate.clone())));
+        groups.set_overlay(Arc::new(Members(gate.clone())));
         Self {
             groups,
-            removals: Removals::new(gate),
+            removals: Removals::new(gate.clone()),
+            gate,
+            seen: None,
             drain: None,
             is_count_due: false,
         }
     }
 
-    /// The groups without the overlay's removed members, so that no post after a removal uses a key that the account has.
+    /// The groups without the accounts that have left the team or lost a group's tag, so that no later post uses a key
+    /// that such an account has.
     pub fn current(&mut self, now: Now) -> &mut Groups {
         if let Some(removed) = self.removals.poll() {
             self.groups.exclude(removed, now);
+        }
+        let current = self.gate.current();
+        if current.as_ref().map(Arc::as_ptr) != self.seen.as_ref().map(Arc::as_ptr) {
+            self.seen = current;
+            self.groups.handle_team_change(now);
         }
         &mut self.groups
     }
@@ -85,6 +129,7 @@ impl Machine for GroupMachine {
             GroupInput::Peer(Heard::RemovedFromOverlay(is_removed)) => {
                 groups.set_removed_from_overlay(is_removed)
             }
+            GroupInput::Peer(Heard::Team(servers)) => groups.handle_servers(servers),
             GroupInput::Peer(Heard::Unlinked(remote)) => groups.handle_unlinked(remote, now),
             GroupInput::Peer(Heard::Said { to, result }) => groups.handle_said(to, result, now),
             GroupInput::Message(from, body, account) => {

@@ -30,4 +30,5 @@ mod slow_paths;
 mod standing;
 mod starts;
 mod tables;
+mod tags;
 mod unshared;
