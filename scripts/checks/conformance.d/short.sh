@@ -13,6 +13,13 @@ watch() {
   kill $!
 }
 
+list() {
+  local lines
+  lines=$("$PROGRAM" table list "$1" 2>&1)
+  [[ $lines == *warning* ]] || echo current
+  echo "${lines//  /=}"
+}
+
 "$PROGRAM" start --listen 127.0.0.1:0 >&2
 for step in "${@:3}"; do
   argument=${step#*=}
@@ -23,6 +30,9 @@ for step in "${@:3}"; do
     all) "$PROGRAM" send --all "$text" --namespace "$text" --wait 0 --json ;;
     post) "$PROGRAM" group post "$argument" "$text" ;;
     last) "$PROGRAM" group log "$argument" --from last ;;
+    put) "$PROGRAM" table put "${argument%%:*}" "${argument#*:}" "$text" >&2 ;;
+    delete) "$PROGRAM" table delete "${argument%%:*}" "${argument#*:}" >&2 ;;
+    list) list "$argument" ;;
     request) "$PROGRAM" request "$argument" "$text" --namespace "$text" --timeout 30s ;;
     reply) "$PROGRAM" recv --namespace "$text" --count 1 --reply --exec "head -c $argument /dev/zero" ;;
     remove) "$PROGRAM" member remove "$argument" ;;

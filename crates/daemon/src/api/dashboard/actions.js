@@ -5,7 +5,7 @@ import { listMoreParked, retry, retryAll } from "./delivery.js";
 import { byId, el } from "./dom.js";
 import { describeMember, noteAnswers } from "./members.js";
 import { describe, follow, outcome } from "./outbox.js";
-import { readPosts, whoIsHere } from "./posts.js";
+import { readKeys, readPosts, whoIsHere } from "./posts.js";
 import { command, count, did, nameOf } from "./words.js";
 
 /** @typedef {import("./outbox.js").Sent} Sent */

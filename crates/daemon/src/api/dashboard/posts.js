@@ -1,4 +1,4 @@
-// A group's dialogs: its posts, a page at a time from the newest, and its members.
+// A group's dialogs: its posts, a page at a time from the newest, its members, and a table's keys.
 import { call } from "./ask.js";
 import { choose, detail, item, list, peerText } from "./controls.js";
 import { el } from "./dom.js";
