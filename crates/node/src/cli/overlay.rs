@@ -129,6 +129,7 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         notice(format_args!(
             "invitation {id} admits {accounts} until {expiry}; keep the ticket secret"
         ));
+        super::groups::tagged::note_other_owners(home, &asked.tags);
     }
     if asked.server.is_some() && !output.json {
         notice("next, on the server, while this node runs: overlane start TICKET");
