@@ -207,13 +207,14 @@ export class Api {
   }
 
   /**
-   * Resolves to a socket that speaks `protocol`, in which the client sends first. The caller must close it.
+   * Resolves to a socket that speaks `protocol`. The caller must close it.
    * @param {string} path
    * @param {string} protocol
+   * @param {Call} [call]
    * @returns {Promise<unknown>}
    */
-  upgrade(path, protocol) {
-    return this.#exchange("GET", path, { upgrade: protocol }, async (response) => response.socket);
+  upgrade(path, protocol, call = {}) {
+    return this.#exchange("GET", path, { ...call, upgrade: protocol }, async (response) => response.socket);
   }
 
   /**
@@ -326,7 +327,11 @@ export class Api {
     outgoing.on("close", () => this.#requests.delete(outgoing));
     /** @type {import("node:http").IncomingMessage} */
     const response = await new Promise((resolve, reject) => {
-      outgoing.on("response", resolve).on("upgrade", resolve).on("error", reject).end(content);
+      outgoing.on("response", resolve).on("error", reject).on("upgrade", (upgraded, socket, head) => {
+        // The first frames may have come with the response.
+        socket.unshift(head);
+        resolve(upgraded);
+      }).end(content);
     });
     if (response.statusCode === (outgoing.hasHeader("upgrade") ? 101 : 200)) return ofOwnProtocol(response);
     const { error, fault, message } = /** @type {{ error?: string, fault: Fault, message: string }} */ (await json(response));

@@ -17,6 +17,7 @@ import { leasedMessage } from "./message.js";
 import { Objects, makeProxy } from "./objects.js";
 import * as reports from "./reports.js";
 import { Sends } from "./sends.js";
+import { MemberStream, STREAM_PROTOCOL } from "./streams.js";
 import { DaemonWorker } from "./worker.js";
 
 /** @import { Abortable, Body, CodedError, ConsumeOptions, JoinGroupOptions, Reply, Selection, SendStatus, Usage } from "../records.js" */
@@ -677,6 +678,39 @@ export class OverlaneNode {
    */
   async groups() {
     return (await this.#groups.list()).map((report) => new Group(this.#groups, report));
+  }
+
+  /**
+   * Opens a byte stream to a port that a member exposes. A failure destroys it with an `OverlaneError`, and is never its end.
+   * `end()` says that the data is complete, and `destroy()` does not.
+   * @param {string} peer
+   * @param {number} port
+   * @param {Abortable} [options] The signal cancels only the opening.
+   * @returns {Promise<import("./records.js").Duplex>}
+   */
+  async openStream(peer, port, { signal, ...unknown } = {}) {
+    refuseUnknown("openStream", unknown);
+    return new MemberStream(await this.#api.upgrade("/v1/connect", STREAM_PROTOCOL, { query: { peer, port }, signal }));
+  }
+
+  /**
+   * Lets these members reach a TCP port on loopback, or the `IP:PORT` of `target`, until `unexpose`.
+   * @param {number} port
+   * @param {{ to?: string[], tags?: string[], admins?: boolean, target?: string }} audience
+   * @returns {Promise<void>}
+   */
+  async expose(port, { to, tags, admins, target, ...unknown } = {}) {
+    refuseUnknown("expose", unknown);
+    await this.#api.call("POST", "/v1/expose", { json: { port, to, tags, admins, target } });
+  }
+
+  /**
+   * Closes a port and ends its streams. Resolves to whether it was exposed.
+   * @param {number} port
+   * @returns {Promise<boolean>}
+   */
+  async unexpose(port) {
+    return (await this.#api.call("POST", "/v1/unexpose", { json: { port } })).changed;
   }
 
   /**

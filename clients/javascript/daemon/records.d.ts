@@ -286,3 +286,7 @@ export type Remote<T = Record<string, (...values: any[]) => any>> = Releasable &
   readonly [K in keyof T as T[K] extends Function ? Exclude<K, symbol | `_${string}`> : never]:
     T[K] extends (...values: infer A) => infer R ? RemoteMethod<Sent<A>, Received<Awaited<R>>> : never;
 };
+
+/** The `Duplex` of Node.js, or `any` in a project without its declarations. */
+// @ts-ignore
+export type Duplex = import("node:stream").Duplex;

@@ -13,6 +13,7 @@ import { Sends } from "../../../clients/javascript/daemon/sends.js";
 import { OverlaneError } from "../../../clients/javascript/errors.js";
 import { testLive } from "./daemon-live.mjs";
 import { testObjects } from "./daemon-objects.mjs";
+import { testStreams } from "./daemon-streams.mjs";
 import { readGuide } from "./guides.mjs";
 
 /** @import { Message, OverlaneNode } from "../../../clients/javascript/daemon/index.js" */
@@ -102,6 +103,7 @@ test("the manual's example runs, and the declarations check it", LIMIT, async ()
   await run("tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", "--target", "es2022", "--module", "nodenext", "example.mts");
 });
 
+test("byte streams", LIMIT, (context) => testStreams(context, root, open));
 test("live messages", LIMIT, (context) => testLive(context, root, daemon));
 
 test("remote objects", LIMIT, (context) => testObjects(context, root, run, daemon));

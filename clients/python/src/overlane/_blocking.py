@@ -250,6 +250,8 @@ class Node:
     replace_member = _blocking(AsyncNode.replace_member)
     invite = _blocking(AsyncNode.invite)
     join = _blocking(AsyncNode.join)
+    expose = _blocking(AsyncNode.expose)
+    unexpose = _blocking(AsyncNode.unexpose)
     share = _blocking(AsyncNode.share)
     shares = _blocking(AsyncNode.shares)
     revoke = _blocking(AsyncNode.revoke)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping
 from typing import Any, Literal, Self, Unpack
 from urllib.parse import quote
 
-from . import _files, _fork
+from . import _files, _fork, _streams
 from ._api import Api, closed, duration
 from ._consumer import AsyncConsumer, ConsumeOptions, Worker
 from ._files import Fetched, Share, ShareStatus
@@ -542,6 +542,34 @@ class AsyncNode:
     async def groups(self) -> list[AsyncGroup]:
         """Lists the groups of this node."""
         return [AsyncGroup(self, report) for report in (await self._api.call("GET", "/v1/groups"))["groups"]]
+
+    async def open_stream(self, peer: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Opens a byte stream to a port that a member exposes. A failure raises `OverlaneError`, and is never an EOF.
+
+        `writer.write_eof()` and `writer.close()` say that the data is complete. `writer.transport.abort()` does not.
+        """
+        # This call waits for the daemon and the current names, as any other does.
+        did = (await self._api.call("GET", "/v1/connect", {"peer": peer, "port": port}))["peer"]
+        async with self._api.time_limit(None, 0):
+            return await _streams.open_stream(self._session._address(), did, port)
+
+    async def expose(
+        self,
+        port: int,
+        *,
+        to: str | Iterable[str] = (),
+        tags: str | Iterable[str] = (),
+        admins: bool = False,
+        target: str | None = None,
+    ) -> None:
+        """Lets these members reach a TCP port on loopback, or the `IP:PORT` of `target`, until `unexpose`."""
+        to, tags = ([names] if isinstance(names, str) else list(names) for names in (to, tags))
+        request = {"port": port, "to": to, "tags": tags, "admins": admins, "target": target}
+        await self._api.call("POST", "/v1/expose", None, request)
+
+    async def unexpose(self, port: int) -> bool:
+        """Closes a port and ends its streams. Returns whether it was exposed."""
+        return bool((await self._api.call("POST", "/v1/unexpose", None, {"port": port}))["changed"])
 
     async def share(self, path: str | os.PathLike[str], *, copy: bool = False) -> Share:
         """Offers a file or folder until `revoke`. The node serves it from this path, or from a copy if it must.

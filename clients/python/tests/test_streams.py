@@ -1,0 +1,57 @@
+"""Byte streams to an exposed port."""
+
+import asyncio
+import os
+from pathlib import Path
+
+import pytest
+
+from overlane import AsyncNode, OverlaneError
+
+DATA = os.urandom(700_000)
+RESETS: list[bool] = []
+
+
+async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Speaks first, and answers only after the caller's half-close."""
+    writer.write(b"hello\n")
+    try:
+        writer.write(await reader.read())
+    except ConnectionResetError:
+        RESETS.append(True)
+    writer.close()
+
+
+async def scenario(folder: Path) -> None:
+    server = await asyncio.start_server(echo, "127.0.0.1", 0)
+    port = server.sockets[0].getsockname()[1]
+    async with AsyncNode(folder / "shop") as shop, AsyncNode(folder / "ann") as ann:
+        await ann.join(await shop.invite("ann"))
+        with pytest.raises(OverlaneError, match="stream/not_exposed"):
+            await ann.open_stream(shop.did, port)
+        await shop.expose(port, to="ann")
+
+        reader, writer = await ann.open_stream(shop.did, port)
+        assert await reader.readline() == b"hello\n"
+        writer.write(DATA)
+        await writer.drain()
+        writer.write_eof()
+        assert await reader.read() == DATA
+        writer.close()
+        await writer.wait_closed()
+
+        reader, writer = await ann.open_stream(shop.did, port)
+        await reader.readline()
+        writer.transport.abort()
+        while not RESETS:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+        reader, writer = await ann.open_stream(shop.did, port)
+        assert await shop.unexpose(port)
+        with pytest.raises(OverlaneError, match="stream/revoked"):
+            await reader.read()
+    server.close()
+
+
+def test_a_stream_closes_by_halves_and_a_failure_is_no_end(tmp_path: Path) -> None:
+    asyncio.run(asyncio.wait_for(scenario(tmp_path), 60))
