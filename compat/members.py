@@ -4,7 +4,9 @@ hub       owns the overlay and the group; has the group's own limits, an ended m
           authors' last posts. Its backup is older than every admission
 author    has written a post with the key of an epoch that had ended
 late      fetches only a part of the log, and reads that post with the post's own key; killed
-pump      only publishes, and has the certificate that proves its name and ticket to a restored hub
+pump      only publishes. Its name and tag are private to the hub
+
+Once they are imported, the hub is replaced in each of the three ways of the runbook.
 """
 
 import shutil
@@ -110,20 +112,86 @@ def verify_group(program: Program, expected: Json) -> None:
         home.lines("store", "verify")
 
 
-def verify_certificate(hub: Home, pump: Home) -> None:
-    """The device now offers another name, so only its certificate has the right one."""
+def listed(home: Home, other: Home) -> Json:
+    return next((member for member in home("member", "list")["members"] if member["did"] == other.did), {})
+
+
+def await_entry(hub: Home, pump: Home) -> None:
+    wait_for(f"the device's entry at {hub.name}", lambda: listed(hub, pump).get("published_name") == "pump")
+    expect(listed(hub, pump), {"tags": ["sensors"], "local_tags": []}, "the device's tags")
+
+
+def await_reading(hub: Home, pump: Home, text: str) -> None:
+    wait_for("the collector's name", lambda: pump("peer", "ping", "hub")["did"] == hub.did)
+    pump("send", "hub", text, "--wait", "0")
+    expect(hub.drain(1), [{"text": text, "from_name": "pump"}], f"a reading at {hub.name}")
+
+
+def verify_import(hub: Home, pump: Home) -> None:
+    hub.start("--enrol", "--private")
+    pump.start()
+    expect(group(pump), {"fetch": {"publish_only": True}, "posts": 0}, "group at pump")
+    await_reading(hub, pump, "upgraded")
+    expect(listed(hub, pump), {"published_name": None, "local_tags": ["sensors"]}, "the device before the import")
+    expect(b"sensors" in Path("hub/membership").read_bytes(), False, "a published tag")
+    expect("member import" in hub.text("health", exits=(0, 1)), True, "the warning of a loss")
+    expect(hub("member", "import")["skipped"], [], "the skipped members")
+    expect(hub("contact", "list")["contacts"], [], "the contacts after the import")
+    expect("member import" in hub.text("health", exits=(0, 1)), False, "the warning after the import")
+    await_entry(pump, pump)
+    for home in (pump, hub):
+        home.stop()
+
+
+def verify_backup(hub: Home, pump: Home) -> None:
+    """The device now offers another name, so only its entry has the right one."""
     pump("config", "set", "name", "renamed")
     shutil.rmtree(hub.name)
     hub("restore", "hub-backup")
     hub.start()
     pump.start()
-    expect(group(pump), {"fetch": {"publish_only": True}, "posts": 0}, "group at pump")
-    # Its tag first gives the device a generated name, which the name in its certificate then replaces.
-    wait_for("the device's name", lambda: any(entry["name"] == "pump" for entry in hub("contact", "list")["contacts"]))
-    expect(hub("contact", "list")["contacts"], [{"did": pump.did, "name": "pump", "tags": ["sensors"]}], "contacts")
+    wait_for("the returned entry", lambda: listed(hub, pump).get("published_name") == "pump")
+    expect(listed(hub, pump)["tags"], ["sensors"], "the returned tags")
+    hub("restore", "--confirm")
+    await_reading(hub, pump, "restored")
+
+
+def verify_recovery(hub: Home, standby: Home, pump: Home) -> None:
+    hub("member", "recovery-key", "recovery.key")
+    standby.start()
+    await_entry(standby, pump)
+    wait_for("the recovery key", lambda: standby("member", "list")["recovery_key"])
+    hub.stop()
+    pump("send", "hub", "stranded", "--wait", "0")
+    standby("member", "recover", "recovery.key")
+    standby.stop()
+    standby.start("--name", "hub")
+    pump("peer", "add", f"http://127.0.0.1:{standby.program.ports[standby.name]}")
+    await_reading(standby, pump, "recovered")
+    await_entry(standby, pump)
+    pump("outbox", "move", "--from", "hub-old", "--to", "hub", "--unconfirmed")
+    expect(standby.receive(), ["stranded"], "the moved backlog")
+    standby.stop()
+
+
+def verify_new_key(founder: Home, pump: Home) -> None:
+    pump("send", "hub", "left behind", "--wait", "0")
+    pump.stop()
+    for home in (founder, pump):
+        home("member", "leave")
+    founder.start("--enrol", "--private", "--name", "hub")
+    pump.start("--name", "pump")
+    pump("join", founder.text("invite", "--shared", "--uses", "9", "--confined", "--tag", "sensors"), "--wait", "90")
+    await_reading(founder, pump, "enrolled")
+    await_entry(founder, pump)
+    pump("outbox", "move", "--from", "hub-old", "--to", "hub", "--unconfirmed")
+    expect(founder.receive(), ["left behind"], "the moved backlog")
 
 
 def verify(program: Program, archive: Path) -> None:
-    hub, _, _, pump = nodes(program)
+    hub, author, late, pump = nodes(program)
     verify_group(program, unpack(archive))
-    verify_certificate(hub, pump)
+    verify_import(hub, pump)
+    verify_backup(hub, pump)
+    verify_recovery(hub, author, pump)
+    verify_new_key(late, pump)

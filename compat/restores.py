@@ -2,7 +2,7 @@
 
 hub       was restored; saves changes beside a read-only configuration
 pump      has evicted own posts that the hub has lost, and has yet to audit them
-valve     has a certificate with a later name and a withdrawn tag, and has not met the restored hub
+valve     has a certificate with a later name and a withdrawn tag, which no longer counts, and has not met the restored hub
 
 Each group store also has the row of its clock. Up to 0.11.0, a restore suspended nothing, and was left unconfirmed.
 """
@@ -85,8 +85,8 @@ def verify(program: Program, archive: Path) -> None:
     def tags() -> dict[str, list[str]]:
         return {contact["name"]: contact["tags"] for contact in hub("contact", "list")["contacts"]}
 
-    wait_for("the certified withdrawal", lambda: tags()["valve"] == ["sensors"])
-    wait_for("the certified name", lambda: "disputed" in hub.text("member", "list"))
+    valve.reach(hub)
+    expect(tags(), {"pump": ["sensors", "trial"], "valve": ["sensors", "trial"]}, "the contacts of the backup")
     sync(pump)
     lost = WRITTEN_POSTS + 1 - expected["posts"]
     wait_for("the audit", lambda: len(pump("group", "refused", "team", exits=(0, 1))["posts"]) == lost)

@@ -357,7 +357,11 @@ async fn embedded_nodes_are_closed_and_still_share_objects() -> anyhow::Result<(
     let ann = Node::open(dir.path().join("ann")).await?;
     let ben = Node::open(dir.path().join("ben")).await?;
     let url = ann.url().expect("a URL").to_owned();
-    assert!(ann.members().membership().is_some_and(|team| team.is_owner()));
+    assert!(
+        ann.members()
+            .membership()
+            .is_some_and(|team| team.is_owner())
+    );
     assert_eq!(
         ann.own_ticket().expect_err("closed").code(),
         "overlay/closed"

@@ -39,7 +39,12 @@ impl Team {
         let nodes = &self.mesh.nodes;
         let owner = &mut self.owner;
         owner
-            .rename(nodes[index].did, &Name::new(name), &nodes[SERVER].signer, self.mesh.now_ms)
+            .rename(
+                nodes[index].did,
+                &Name::new(name),
+                &nodes[SERVER].signer,
+                self.mesh.now_ms,
+            )
             .unwrap();
         let mut member = Membership::clone(&self.gate.current().unwrap());
         let mut gossip = NameGossip::default();

@@ -128,7 +128,11 @@ async fn a_team_and_its_invitations_url_are_saved() -> Result<()> {
         (100, 604_800_000)
     );
     let hub = Node::open(dir.path()).await?;
-    assert!(hub.members().membership().is_some_and(|team| team.is_owner()));
+    assert!(
+        hub.members()
+            .membership()
+            .is_some_and(|team| team.is_owner())
+    );
     assert_eq!(
         hub.inspect().servers().advertised()[0].to_string(),
         "192.0.2.7"

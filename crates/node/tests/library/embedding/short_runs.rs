@@ -24,11 +24,7 @@ const DIAL_DELAY: Duration = Duration::from_millis(500);
 
 async fn open_hub(dir: &Path) -> Result<Node> {
     let builder = NodeBuilder::open(dir.join("hub")).await?;
-    Ok(builder
-        .private()
-        .name("hub")
-        .spawn()
-        .await?)
+    Ok(builder.private().name("hub").spawn().await?)
 }
 
 async fn join(hub: &Node, dir: &Path, name: &str) -> Result<Node> {

@@ -36,7 +36,11 @@ async fn next_text(node: &Node) -> Result<String> {
 async fn a_test_node_admits_only_those_whom_it_invites() -> Result<()> {
     let hub = testing::node().await?;
     let guest = testing::node().await?;
-    assert!(hub.members().membership().is_some_and(|team| team.is_owner()));
+    assert!(
+        hub.members()
+            .membership()
+            .is_some_and(|team| team.is_owner())
+    );
     assert_eq!(hub.own_ticket().unwrap_err().code(), "overlay/closed");
     assert!(guest.connect(hub.url().context("a URL")?).await.is_err());
     let invitation = hub.invite(InviteOptions::default().name("guest")).await?;
@@ -73,7 +77,11 @@ async fn a_restarted_test_node_keeps_its_state() -> Result<()> {
     let old = hub.clone();
     let hub = testing::restart(hub).await?;
     assert_eq!(hub.did(), old.did());
-    assert!(hub.members().membership().is_some_and(|team| team.is_owner()));
+    assert!(
+        hub.members()
+            .membership()
+            .is_some_and(|team| team.is_owner())
+    );
     assert_eq!(hub.resolve("nobody")?.did, NOBODY);
     assert_eq!(next_text(&hub).await?, "unread");
     assert_eq!(next_text(&hub).await?, "unsent");

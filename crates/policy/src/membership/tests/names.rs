@@ -24,21 +24,29 @@ fn texts(tags: &[&str]) -> Vec<String> {
 
 impl Party {
     fn name(&mut self, member: &Self, name: &str) {
-        let renamed = self.state.rename(member.did(), &Name::new(name), &self.signer, NOW_MS);
+        let renamed = self
+            .state
+            .rename(member.did(), &Name::new(name), &self.signer, NOW_MS);
         renamed.unwrap();
     }
 
     fn tag(&mut self, member: &Self, tag: &str) {
-        self.state.tag(member.did(), &texts(&[tag]), &self.signer, NOW_MS).unwrap();
+        self.state
+            .tag(member.did(), &texts(&[tag]), &self.signer, NOW_MS)
+            .unwrap();
     }
 
     fn untag(&mut self, member: &Self, tag: &str) {
-        self.state.untag(member.did(), &texts(&[tag]), &self.signer, NOW_MS).unwrap();
+        self.state
+            .untag(member.did(), &texts(&[tag]), &self.signer, NOW_MS)
+            .unwrap();
     }
 
     fn labelled(&mut self, ticket: Invitation, name: Option<&str>, tags: &[&str]) -> Invitation {
         self.state.invite(&ticket, 9, NOW_MS).unwrap();
-        let labelled = self.state.label_invitation(ticket.id(), name.map(Name::new), texts(tags), NOW_MS);
+        let labelled =
+            self.state
+                .label_invitation(ticket.id(), name.map(Name::new), texts(tags), NOW_MS);
         labelled.unwrap();
         ticket
     }
@@ -52,27 +60,46 @@ impl Party {
         let mut member = Self::invited(seed, ticket);
         let offer = member.state.credential();
         let chosen = chosen.map(Name::new);
-        let answer = self.state.accept_offer(member.did(), Some(&offer), chosen.as_ref(), &self.signer, NOW_MS);
-        member.state.handle_answer(self.did(), Some(&answer.unwrap())).unwrap();
+        let answer = self.state.accept_offer(
+            member.did(),
+            Some(&offer),
+            chosen.as_ref(),
+            &self.signer,
+            NOW_MS,
+        );
+        member
+            .state
+            .handle_answer(self.did(), Some(&answer.unwrap()))
+            .unwrap();
         member.learn(self);
         member
     }
 
     fn appoint_new(&mut self, seed: u8) -> Self {
         let mut admin = self.admit(seed);
-        self.state.appoint(admin.did(), &self.signer, NOW_MS).unwrap();
+        self.state
+            .appoint(admin.did(), &self.signer, NOW_MS)
+            .unwrap();
         admin.learn(self);
         admin
     }
 
     fn replace(&mut self, member: &Self, number: usize, keeps_ticket: bool) -> Invitation {
-        let ticket = self.ticket(number).confining(self.state.confines(member.did()));
-        self.state.replace(member.did(), &ticket, keeps_ticket, &self.signer, NOW_MS).unwrap();
+        let ticket = self
+            .ticket(number)
+            .confining(self.state.confines(member.did()));
+        self.state
+            .replace(member.did(), &ticket, keeps_ticket, &self.signer, NOW_MS)
+            .unwrap();
         ticket
     }
 
     /// Runs the other's gossip on a new link until it is idle. Returns the pages that it sent, and its messages.
-    fn gossip_from(&mut self, other: &Self, is_lost: impl Fn(usize) -> bool) -> (Vec<SignedNames>, usize) {
+    fn gossip_from(
+        &mut self,
+        other: &Self,
+        is_lost: impl Fn(usize) -> bool,
+    ) -> (Vec<SignedNames>, usize) {
         self.hear(other);
         let mut gossip = NameGossip::default();
         let mut pages = Vec::new();
@@ -89,7 +116,9 @@ impl Party {
                     self.state.handle_names(*page);
                 }
                 RosterMessage::NameOffer(offer) => {
-                    let RosterMessage::NameRequest(request) = NameGossip::answer(&self.state, offer) else {
+                    let RosterMessage::NameRequest(request) =
+                        NameGossip::answer(&self.state, offer)
+                    else {
                         panic!("no request");
                     };
                     gossip.handle_request(&other.state, self.did(), &request, now_ms);
@@ -114,7 +143,9 @@ impl Party {
     }
 
     fn page(&self, founder: Did, entries: Vec<NameEntry>) -> SignedNames {
-        NamePage::sign(founder, 1, entries, &self.signer).unwrap().into_inner()
+        NamePage::sign(founder, 1, entries, &self.signer)
+            .unwrap()
+            .into_inner()
     }
 }
 
@@ -130,11 +161,20 @@ fn law_concurrent_edits_and_a_restore_undo_nothing() {
     owner.name(&till, "shop1");
     admin.tag(&till, "north");
     restored.tag(&till, "shop");
-    for order in [[&owner, &admin, &restored], [&restored, &owner, &admin], [&admin, &restored, &owner]] {
+    for order in [
+        [&owner, &admin, &restored],
+        [&restored, &owner, &admin],
+        [&admin, &restored, &owner],
+    ] {
         let mut reader = reader.clone();
-        order.into_iter().for_each(|source| _ = reader.learn(source));
+        order
+            .into_iter()
+            .for_each(|source| _ = reader.learn(source));
         assert_eq!(reader.tags(&till), ["north", "shop"]);
-        assert_eq!([reader.finds("SHOP1"), reader.finds("till")], [Some(till.did()), None]);
+        assert_eq!(
+            [reader.finds("SHOP1"), reader.finds("till")],
+            [Some(till.did()), None]
+        );
         assert_eq!(Vec::from_iter(reader.state.tagged("north")), [till.did()]);
     }
 }
@@ -153,7 +193,14 @@ fn law_a_forgotten_withdrawal_stays_in_force() {
     let mut reader = old.clone();
     reader.learn(&owner);
     owner.learn(&old);
-    assert!(!owner.state.names().entry(till.did()).unwrap().has_marked("trial"));
+    assert!(
+        !owner
+            .state
+            .names()
+            .entry(till.did())
+            .unwrap()
+            .has_marked("trial")
+    );
     assert!(owner.tags(&till).is_empty() && reader.tags(&till).is_empty());
 }
 
@@ -180,20 +227,37 @@ fn law_members_follow_a_replacement_and_no_newcomer_takes_a_former_name() {
     reader.learn(&owner);
     let lost = admin.replace(&old, 2, false);
     let ticket = admin.replace(&old, 3, false);
-    assert_eq!(Party::invited(9, &lost).dial(&mut admin), Err(Denied::InvitationRevoked));
-    let twice = admin.state.check_available(&Name::new("Shop1"), None, NOW_MS);
+    assert_eq!(
+        Party::invited(9, &lost).dial(&mut admin),
+        Err(Denied::InvitationRevoked)
+    );
+    let twice = admin
+        .state
+        .check_available(&Name::new("Shop1"), None, NOW_MS);
     assert_eq!(twice.unwrap_err().code(), "overlay/name_promised");
 
     owner.learn(&admin);
     let open = owner.invite(5, 1);
     let impostor = owner.welcome(5, &open, Some("shop1"));
-    assert_eq!([owner.finds("shop1").is_some(), owner.state.name_of(impostor.did()).is_some()], [false; 2]);
+    assert_eq!(
+        [
+            owner.finds("shop1").is_some(),
+            owner.state.name_of(impostor.did()).is_some()
+        ],
+        [false; 2]
+    );
 
     let new = admin.welcome(6, &ticket, Some("other"));
-    admin.state.readmit(old.did(), &admin.signer, NOW_MS).unwrap();
+    admin
+        .state
+        .readmit(old.did(), &admin.signer, NOW_MS)
+        .unwrap();
     reader.learn(&admin);
     assert_eq!(reader.finds("shop1"), Some(new.did()));
-    assert_eq!(Vec::from_iter(reader.state.names().former_holders("shop1")), [old.did()]);
+    assert_eq!(
+        Vec::from_iter(reader.state.names().former_holders("shop1")),
+        [old.did()]
+    );
     assert_eq!(reader.tags(&new), ["shop"]);
     assert!(reader.state.confines(new.did()) && new.state.is_confined());
     assert!(admin.state.is_introduced(new.did()) && new.state.is_introduced(admin.did()));
@@ -202,7 +266,11 @@ fn law_members_follow_a_replacement_and_no_newcomer_takes_a_former_name() {
 
 #[test]
 fn law_a_removal_by_any_administrator_closes_a_tagged_shared_ticket() {
-    for (tags, keeps_ticket, is_closed) in [(&["shop"][..], false, true), (&["shop"], true, false), (&[], false, false)] {
+    for (tags, keeps_ticket, is_closed) in [
+        (&["shop"][..], false, true),
+        (&["shop"], true, false),
+        (&[], false, false),
+    ] {
         let mut owner = Party::owner(1);
         let ticket = owner.labelled(owner.ticket(1), None, tags);
         owner.state.share_invitation(ticket.id()).unwrap();
@@ -210,8 +278,14 @@ fn law_a_removal_by_any_administrator_closes_a_tagged_shared_ticket() {
         let mut admin = owner.appoint_new(3);
         admin.replace(&till, 2, keeps_ticket);
         owner.learn(&admin);
-        assert_eq!(Party::invited(4, &ticket).dial(&mut owner).is_err(), is_closed);
-        owner.state.extend(ticket.id(), NOW_MS + HOUR_MS, None, NOW_MS).unwrap();
+        assert_eq!(
+            Party::invited(4, &ticket).dial(&mut owner).is_err(),
+            is_closed
+        );
+        owner
+            .state
+            .extend(ticket.id(), NOW_MS + HOUR_MS, None, NOW_MS)
+            .unwrap();
         owner.admit(5);
         assert_eq!(Party::invited(6, &ticket).dial(&mut owner), Ok(()));
     }
@@ -244,7 +318,10 @@ fn law_a_confined_member_gets_only_its_own_entry_and_the_administrators_and_retu
         assert!(entries.all(|entry| allowed.contains(&entry.account)));
         assert_eq!(device.finds("office"), Some(office.did()));
     }
-    assert_eq!([pump.finds("outlet"), pump.finds("valve")], [Some(pump.did()), None]);
+    assert_eq!(
+        [pump.finds("outlet"), pump.finds("valve")],
+        [Some(pump.did()), None]
+    );
 
     restored.learn(&pump);
     assert_eq!(restored.finds("outlet"), Some(pump.did()));
@@ -259,14 +336,28 @@ fn law_only_what_the_owner_knew_outlasts_a_dismissal_and_no_date_is_final() {
     let [till, mut reader] = [2, 3].map(|seed| owner.admit(seed));
     let mut admin = owner.appoint_new(4);
     admin.tag(&till, "shop");
-    admin.state.handle_names(admin.page(owner.did(), vec![entry(till.did(), "stolen", u64::MAX)]));
+    admin
+        .state
+        .handle_names(admin.page(owner.did(), vec![entry(till.did(), "stolen", u64::MAX)]));
     owner.learn(&admin);
     admin.tag(&till, "unseen");
     reader.learn(&admin);
-    owner.state.dismiss(admin.did(), &owner.signer, NOW_MS).unwrap();
+    owner
+        .state
+        .dismiss(admin.did(), &owner.signer, NOW_MS)
+        .unwrap();
     reader.hear(&owner);
-    assert_eq!(reader.tags(&till), ["shop", "unseen"], "the charter alone takes no tag away");
-    let renamed = owner.state.rename(till.did(), &Name::new("till"), &owner.signer, NOW_MS + HOUR_MS);
+    assert_eq!(
+        reader.tags(&till),
+        ["shop", "unseen"],
+        "the charter alone takes no tag away"
+    );
+    let renamed = owner.state.rename(
+        till.did(),
+        &Name::new("till"),
+        &owner.signer,
+        NOW_MS + HOUR_MS,
+    );
     renamed.unwrap();
     reader.learn(&owner);
     reader.learn(&admin);
@@ -279,14 +370,18 @@ fn only_an_administrators_valid_names_count() {
     let mut owner = Party::owner(1);
     let [ann, mut ben] = [2, 3].map(|seed| owner.admit(seed));
     for (signer, founder) in [(&ann, owner.did()), (&owner, ann.did())] {
-        ben.state.handle_names(signer.page(founder, vec![entry(ann.did(), "boss", 1)]));
+        ben.state
+            .handle_names(signer.page(founder, vec![entry(ann.did(), "boss", 1)]));
         assert!(ben.state.names().is_empty());
     }
     for (changed_ms, name) in (1..).zip(["self", "cafe", "a b", "a\u{1b}", "<b>"]) {
-        ben.state.handle_names(owner.page(owner.did(), vec![entry(ann.did(), name, changed_ms)]));
+        ben.state
+            .handle_names(owner.page(owner.did(), vec![entry(ann.did(), name, changed_ms)]));
         assert_eq!(ben.state.name_of(ann.did()), None, "{name}");
     }
-    let refused = ben.state.tag(ann.did(), &texts(&["boss"]), &ben.signer, NOW_MS);
+    let refused = ben
+        .state
+        .tag(ann.did(), &texts(&["boss"]), &ben.signer, NOW_MS);
     assert_eq!(refused.unwrap_err().code(), "overlay/not_owner");
 }
 
@@ -294,13 +389,28 @@ fn only_an_administrators_valid_names_count() {
 fn stored(party: &Party, version: u64, ticket: &Invitation, pages: &[SignedNames]) -> Party {
     let state = &party.state;
     let mut writer = Writer::new();
-    writer.array([9, 11, 12, 13, 15][version as usize - 1]).uint(version);
-    writer.value(&NETWORK).value(&state.overlay().owner).value(&state.account);
-    writer.value(&state.pass).value(&state.claim).value(&state.signed_roster().cloned());
+    writer
+        .array([9, 11, 12, 13, 15][version as usize - 1])
+        .uint(version);
+    writer
+        .value(&NETWORK)
+        .value(&state.overlay().owner)
+        .value(&state.account);
+    writer
+        .value(&state.pass)
+        .value(&state.claim)
+        .value(&state.signed_roster().cloned());
     writer.array(0).array(usize::from(state.is_owner()));
     if state.is_owner() {
-        writer.array(if version < 4 { 6 } else { 9 }).value(&ticket.key());
-        writer.uint(NOW_MS).uint(ticket.expires_ms()).uint(9).array(0).boolean(true);
+        writer
+            .array(if version < 4 { 6 } else { 9 })
+            .value(&ticket.key());
+        writer
+            .uint(NOW_MS)
+            .uint(ticket.expires_ms())
+            .uint(9)
+            .array(0)
+            .boolean(true);
         if version >= 4 {
             writer.boolean(false).uint(0).uint(0);
         }
@@ -337,37 +447,67 @@ fn law_an_old_ticket_publishes_no_name_unless_its_owner_did() {
         let pump = private.welcome(3, &ticket, Some("pump"));
         assert_eq!(private.state.names().iter().count(), 0, "{version}");
         let tags = texts(&["sensor"]);
-        let imported = private.state.import(pump.did(), &Name::new("Pump"), &tags, &private.signer, NOW_MS);
+        let imported = private.state.import(
+            pump.did(),
+            &Name::new("Pump"),
+            &tags,
+            &private.signer,
+            NOW_MS,
+        );
         imported.unwrap();
         assert_eq!(private.finds("pump"), Some(pump.did()));
         assert_eq!(private.tags(&pump), ["sensor"]);
-        assert!(stored(&ann, version, &ticket, &[]).state.names().needs_consent());
+        assert!(
+            stored(&ann, version, &ticket, &[])
+                .state
+                .names()
+                .needs_consent()
+        );
     }
     let mut team = stored(&owner, 5, &ticket, &[page]);
     let pump = team.welcome(3, &ticket, Some("pump"));
-    assert_eq!([team.finds("ann"), team.finds("pump")], [ann.did(), pump.did()].map(Some));
+    assert_eq!(
+        [team.finds("ann"), team.finds("pump")],
+        [ann.did(), pump.did()].map(Some)
+    );
 }
 
 #[test]
 fn law_a_member_from_an_earlier_release_follows_moves_once_it_has_agreed() {
     let mut owner = Party::owner(1);
     let key = RecoveryKey::from_seed(Zeroizing::new([9; 32]));
-    owner.state.set_recovery_key(key.anchor(), &owner.signer).unwrap();
+    owner
+        .state
+        .set_recovery_key(key.anchor(), &owner.signer)
+        .unwrap();
     let [old, mut standby, reader] = [2, 3, 4].map(|seed| owner.admit(seed));
     let mut reader = stored(&reader, 5, &owner.ticket(7), &[]);
     let keys = OrderedMap::new();
     let hub = Name::new("hub");
-    owner.state.maintain_directory(Some(&hub), &keys, &owner.signer, NOW_MS).unwrap();
+    owner
+        .state
+        .maintain_directory(Some(&hub), &keys, &owner.signer, NOW_MS)
+        .unwrap();
     owner.name(&old, "till");
     owner.name(&standby, "standby");
     reader.learn(&owner);
     let ticket = owner.replace(&old, 8, false);
     let new = owner.welcome(5, &ticket, None);
     standby.learn(&owner);
-    standby.state.recover(&key, &standby.signer, NOW_MS).unwrap();
-    standby.state.maintain_directory(Some(&hub), &keys, &standby.signer, NOW_MS).unwrap();
+    standby
+        .state
+        .recover(&key, &standby.signer, NOW_MS)
+        .unwrap();
+    standby
+        .state
+        .maintain_directory(Some(&hub), &keys, &standby.signer, NOW_MS)
+        .unwrap();
     reader.learn(&standby);
-    assert_eq!(reader.finds("hub"), Some(standby.did()), "an owner's name passes to its successor");
+    assert_eq!(
+        reader.finds("hub"),
+        Some(standby.did()),
+        "an owner's name passes to its successor"
+    );
     assert_eq!(reader.finds("till"), None);
     reader.state.follow_moves();
     assert_eq!(reader.finds("till"), Some(new.did()));
@@ -385,12 +525,26 @@ fn law_name_gossip_repairs_losses_and_then_falls_silent() {
         let account = format!("{number:039x}1").parse().unwrap();
         owner.state.vouched.insert(account, NOW_MS);
         let name = Name::new(&format!("n{number}"));
-        owner.state.rename(account, &name, &owner.signer, NOW_MS).unwrap();
+        owner
+            .state
+            .rename(account, &name, &owner.signer, NOW_MS)
+            .unwrap();
     }
-    assert_eq!(ann.clone().learn(&owner), 2 + 3, "two offers and three pages");
-    assert_eq!(ann.clone().gossip_from(&owner, |_| true).1, 9, "a neighbour may never answer");
+    assert_eq!(
+        ann.clone().learn(&owner),
+        2 + 3,
+        "two offers and three pages"
+    );
+    assert_eq!(
+        ann.clone().gossip_from(&owner, |_| true).1,
+        9,
+        "a neighbour may never answer"
+    );
     ann.gossip_from(&owner, |sent| sent % 3 == 1);
-    assert_eq!(ann.state.names().entries().count(), 2 * NAME_PAGE_ENTRIES_MAX + 1);
+    assert_eq!(
+        ann.state.names().entries().count(),
+        2 * NAME_PAGE_ENTRIES_MAX + 1
+    );
     assert_eq!(ann.learn(&owner), 1);
 }
 
@@ -402,7 +556,10 @@ fn pins_are_bounded() {
     owner.name(&ann, "ann");
     for number in 0..NAME_PINS_MAX as u64 {
         let name = Name::new(&format!("n{number}"));
-        owner.state.rename(ben.did(), &name, &owner.signer, NOW_MS + HOUR_MS + number).unwrap();
+        owner
+            .state
+            .rename(ben.did(), &name, &owner.signer, NOW_MS + HOUR_MS + number)
+            .unwrap();
     }
     let reopened = Membership::from_bytes(&owner.state.to_bytes()).unwrap();
     let remembered = ["ann", "n0", "n2"].map(|name| reopened.names().renamed(name).is_some());
@@ -415,7 +572,9 @@ fn law_no_name_leads_to_an_account_that_no_administrator_chose() {
     const NAMES: [&str; 3] = ["shop1", "shop2", "office"];
     let mut moves = 0;
     for seed in 0..12_u64 {
-        let mut random = blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof();
+        let mut random = blake3::Hasher::new()
+            .update(&seed.to_le_bytes())
+            .finalize_xof();
         let mut draw = |bound: usize| {
             let mut byte = [0];
             random.fill(&mut byte);
@@ -427,7 +586,10 @@ fn law_no_name_leads_to_an_account_that_no_administrator_chose() {
         for (seed, name) in (10..).zip(NAMES) {
             let till = owner.admit(seed);
             owner.name(&till, name);
-            chosen.entry(name.to_owned()).or_default().insert(till.did());
+            chosen
+                .entry(name.to_owned())
+                .or_default()
+                .insert(till.did());
             tills.push(till);
         }
         let mut reader = owner.admit(3);
@@ -442,8 +604,14 @@ fn law_no_name_leads_to_an_account_that_no_administrator_chose() {
             let now_ms = NOW_MS + 1_000 * u64::from(step);
             let Party { state, signer } = &mut nodes[index];
             match draw(9) {
-                0 if state.rename(till.did(), &Name::new(name), signer, now_ms).is_ok() => {
-                    chosen.entry(name.to_owned()).or_default().insert(till.did());
+                0 if state
+                    .rename(till.did(), &Name::new(name), signer, now_ms)
+                    .is_ok() =>
+                {
+                    chosen
+                        .entry(name.to_owned())
+                        .or_default()
+                        .insert(till.did());
                 }
                 1 => _ = state.tag(till.did(), &texts(&[name]), signer, now_ms),
                 2 => _ = state.untag(till.did(), &texts(&[name]), signer, now_ms),
@@ -469,7 +637,10 @@ fn law_no_name_leads_to_an_account_that_no_administrator_chose() {
             }
             for (node, name) in nodes.iter().flat_map(|node| NAMES.map(|name| (node, name))) {
                 let found = node.finds(name);
-                assert!(found.is_none_or(|found| chosen[name].contains(&found)), "seed {seed}, step {step}");
+                assert!(
+                    found.is_none_or(|found| chosen[name].contains(&found)),
+                    "seed {seed}, step {step}"
+                );
             }
         }
         for index in (0..9).map(|index| index % 3) {
@@ -480,8 +651,16 @@ fn law_no_name_leads_to_an_account_that_no_administrator_chose() {
             let tags = Vec::from_iter(tills.iter().map(|till| node.tags(till).join(",")));
             (NAMES.map(|name| node.finds(name)), tags)
         };
-        assert!(nodes.iter().all(|node| directory(node) == directory(&nodes[0])), "seed {seed}");
-        moves += NAMES.map(|name| nodes[2].state.names().former_holders(name).count()).iter().sum::<usize>();
+        assert!(
+            nodes
+                .iter()
+                .all(|node| directory(node) == directory(&nodes[0])),
+            "seed {seed}"
+        );
+        moves += NAMES
+            .map(|name| nodes[2].state.names().former_holders(name).count())
+            .iter()
+            .sum::<usize>();
     }
     assert!(moves > 10, "{moves}");
 }

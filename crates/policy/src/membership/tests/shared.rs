@@ -55,3 +55,23 @@ fn a_shared_invitation_warns_before_and_after_its_end() {
     owner.state.close_invitations();
     assert_eq!(owner.state.invitations()[0].warning(NOW_MS), Some("closed"));
 }
+
+#[test]
+fn law_extending_a_restored_ticket_undoes_no_removal() {
+    let (mut owner, ticket) = fleet();
+    let mut restored = owner.clone();
+    let mut device = Party::invited(2, &ticket);
+    let offer = device.state.credential();
+    device.dial(&mut owner).unwrap();
+    owner.remove(&device);
+    restored.state.close_invitations();
+    let extended = restored
+        .state
+        .extend(ticket.id(), NOW_MS + HOUR_MS, None, NOW_MS);
+    extended.unwrap();
+    let later_ms = NOW_MS + HOUR_MS / 2;
+    restored.offered(device.did(), &offer, later_ms).unwrap();
+    restored.hear(&owner);
+    let removed = Err(Denied::Removed(device.did()));
+    assert_eq!(restored.state.check(device.did()), removed);
+}

@@ -23,7 +23,10 @@ fn cli_an_administrator_tags_and_replaces_a_till_and_members_follow() {
     assert_eq!(replaced["tags"], json!(["north", "shop"]));
     assert_eq!(replaced["did"], *old.did);
     office.fails(&["invite", "shop1"], 2, "overlay/name_promised");
-    assert_eq!(office.ok(&["member", "list"])["invitations"][0]["name"], "shop1");
+    assert_eq!(
+        office.ok(&["member", "list"])["invitations"][0]["name"],
+        "shop1"
+    );
     until("the closed ticket", || {
         hub.ok(&["member", "list"])["invitations"][1]["warning"] == "closed"
     });
