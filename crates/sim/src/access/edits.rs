@@ -36,7 +36,10 @@ impl World<'_> {
             (1, Some(till)) => team.tag(till, &tags, &signer, now_ms).ok()?,
             (2, Some(till)) => team.untag(till, &tags, &signer, now_ms).ok()?,
             (3, Some(till)) => {
-                let retired = Name::new(&format!("retired-{newcomer:.8}", newcomer = newcomer.to_string()));
+                let retired = Name::new(&format!(
+                    "retired-{newcomer:.8}",
+                    newcomer = newcomer.to_string()
+                ));
                 team.rename(till, &retired, &signer, now_ms).ok()?;
             }
             (_, Some(till)) => {
@@ -45,14 +48,20 @@ impl World<'_> {
             }
             (_, None) => {
                 team.invite(&ticket, 1, now_ms).ok()?;
-                team.label_invitation(ticket.id(), Some(name.clone()), Vec::new(), now_ms).ok()?;
+                team.label_invitation(ticket.id(), Some(name.clone()), Vec::new(), now_ms)
+                    .ok()?;
                 self.note_choice(text, newcomer)?;
             }
         }
-        if team.invitations().iter().any(|issued| issued.id() == ticket.id()) {
+        if team
+            .invitations()
+            .iter()
+            .any(|issued| issued.id() == ticket.id())
+        {
             let guest = Membership::invited(None, (NETWORK, newcomer), &ticket, now_ms).ok()?;
             let offer = guest.credential();
-            team.accept_offer(newcomer, Some(&offer), Some(&name), &signer, now_ms).ok()?;
+            team.accept_offer(newcomer, Some(&offer), Some(&name), &signer, now_ms)
+                .ok()?;
             team.revoke_all();
         }
         self.publish(node, team)
