@@ -64,6 +64,17 @@ pub(super) fn replace(
         && let Ok(after) = super::report(home)
     {
         super::warn_of_tickets(before, &after, &output.overlane);
+        let old = before
+            .members
+            .iter()
+            .find(|member| member.did == report.did);
+        if let Some(old) = old.filter(|old| !old.local_tags.is_empty()) {
+            notice(format_args!(
+                "warning: the ticket gives no local tags; once the new machine has joined: {} member tag {name} {}",
+                output.overlane,
+                old.local_tags.join(" ")
+            ));
+        }
         if before.admins.contains(&report.did) {
             notice(format_args!(
                 "note: {name} was an administrator; once the new machine has joined: {} member appoint {name}",
