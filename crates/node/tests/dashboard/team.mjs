@@ -1,4 +1,4 @@
-// A member of a team sees its colleagues by name, checks who answers, and joins a room.
+// A member of a team sees its colleagues by name, checks who answers, and joins a room. As an administrator, it changes the directory.
 //
 //   node team.mjs FOLDER     # saves screenshots in FOLDER
 import { mkdirSync } from "node:fs";
@@ -40,6 +40,7 @@ await learnsName(cleo, "ann");
 await cleo.overlane("send", "ann", "I am off for today.", "--wait", "60s");
 await cleo.process.stop();
 
+const successor = await new Daemon("successor").init();
 const browser = await new Browser(["--hide-scrollbars"]).start();
 const page = await browser.context.newPage();
 await page.setViewportSize({ width: 1200, height: 700 });
@@ -74,16 +75,44 @@ await test("a check finds the members that answer through the server", async () 
   await shows("#member-rows tr", /^cleo.*Offline no answer/);
 });
 
-await test("a name that has moved is shown as such until it is accepted", async () => {
+await test("a name that an administrator has moved needs no consent", async () => {
   await server.overlane("member", "rename", "ben", "benjamin");
   await server.overlane("member", "rename", "cleo", "ben");
-  await shows("#member-rows tr", /now called ben/);
-  await page.screenshot({ path: join(shots, "team-members.png"), fullPage: true });
-  await press("Accept the name ben");
-  await press("Accept");
   await shows("#member-rows tr", /^ben .*Offline/);
+  await page.screenshot({ path: join(shots, "team-members.png"), fullPage: true });
+});
+
+await test("an administrator tags a member, invites with a tag, and replaces a machine", async () => {
+  await server.overlane("member", "appoint", "ann");
+  await page.getByRole("button", { name: "Create invitation" }).waitFor();
+  await press("benjamin");
+  await press("Change tags");
+  await page.getByLabel("Tags", { exact: true }).fill("Shop, north");
+  await press("Save");
+  await shows("#member-rows tr", /^benjamin.*north shop/);
+  await press("benjamin");
+  await press("Change tags");
+  await page.getByLabel("Tags", { exact: true }).fill("shop");
+  await press("Save");
+  await shows("#member-rows tr", /^benjamin(?!.*north).*shop/);
+
+  await press("Create invitation");
+  await page.getByLabel("The newcomer's name").fill("dora");
+  await page.getByLabel("Tags, if any").fill("shop");
+  await press("Invite");
+  await press("Close");
+  await shows("#invitations", /dora.*shop/);
+
+  await press("benjamin");
+  await press("Replace machine");
+  await press("Replace");
+  const ticket = (await page.locator("#ticket").innerText()).replace("overlane start ", "");
+  await press("Close");
+  await successor.run("--leaf");
+  await successor.overlane("join", ticket);
+  await shows("#member-rows tr:not(.removed)", /^benjamin.*shop/);
 });
 
 await browser.end();
-for (const node of [server, ann, ben]) await node.process.kill();
+for (const node of [server, ann, ben, successor]) await node.process.kill();
 end();

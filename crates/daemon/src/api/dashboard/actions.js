@@ -66,6 +66,34 @@ const renameMember = (member) => prompt({ title: "Rename this member", verb: "Re
   text: "The name changes for the whole team. Messages to the old name then fail." },
 ({ name }) => call("POST", "/v1/overlay/rename", { member, name }).then(() => `Renamed to ${name}.`));
 
+/** @type {(text: string) => string[]} */
+const tagsIn = (text) => text.normalize("NFC").toLowerCase().split(/[\s,]+/).filter(Boolean);
+
+/** @type {(member: string, before: string[]) => Promise<unknown>} */
+const retagMember = (member, before) => prompt({ title: "Change this member's tags", verb: "Save",
+  fields: [{ name: "tags", label: "Tags", value: before.join(" "), optional: true }],
+  text: "Separate tags by spaces. A tag brings its groups and tables, once their owners are online." },
+async (values) => {
+  const after = tagsIn(values.tags);
+  // The additions come first, so that a tag which the node refuses takes nothing away.
+  const changes = { tag: after.filter((tag) => !before.includes(tag)), untag: before.filter((tag) => !after.includes(tag)) };
+  for (const [path, tags] of Object.entries(changes)) if (tags.length > 0) await call("POST", `/v1/overlay/${path}`, { member, tags });
+  return "Saved the tags.";
+});
+
+/** @type {(member: string, name: string) => Promise<unknown>} */
+async function replaceMember(member, name) {
+  /** @type {Ticket & WithMail & { groups: string[] } | undefined} */
+  const replaced = await prompt({ title: "Replace this member's machine?", verb: "Replace",
+    text: [did(member), " is removed, and the invitation that admitted it is closed. You get a ticket with its name, tags and confinement."] },
+  () => call("POST", "/v1/overlay/replace", { member }));
+  if (!replaced) return undefined;
+  const { ticket, groups } = replaced;
+  await showTicket("Replacement", "The new machine runs this command. It works once, within 7 days; keep it secret.", { ticket, command: `overlane start ${ticket}` },
+    groups.length > 0 && ["The old machine owned these groups, which must be created again: ", peerText(groups.join(", "))]);
+  return [`Removed the old machine of ${name}.`, mailNote(replaced, "set aside until it expires")];
+}
+
 /** @type {Record<string, (argument: string, values: Record<string, string>, report: (text: string) => void) => Promise<unknown>>} */
 const ACTIONS = {
   copy,
@@ -133,11 +161,13 @@ const ACTIONS = {
   moreParked: async () => listMoreParked(),
 
   async member(member) {
-    const { title, content, rename, change } = describeMember(member);
-    const chosen = await choose(title, content, ["Copy DID", rename, change, change === "Readmit" && "Readmit without its mail"]);
+    const { title, content, tags, edits, change } = describeMember(member);
+    const chosen = await choose(title, content, ["Copy DID", ...edits, change, change === "Readmit" && "Readmit without its mail"]);
     if (chosen === undefined) return undefined;
     if (chosen === "Copy DID") return copy(member);
     if (chosen === "Rename") return renameMember(member);
+    if (chosen === "Change tags") return retagMember(member, tags);
+    if (chosen === "Replace machine") return replaceMember(member, title);
     if (chosen === "Readmit" || chosen === "Readmit without its mail") {
       const discard_mail = chosen !== "Readmit";
       const fate = discard_mail ? "discarded" : "released";
@@ -146,7 +176,7 @@ const ACTIONS = {
       () => call("POST", "/v1/overlay/readmit", { member, discard_mail }).then((overlay) => [`Readmitted ${title}.`, mailNote(overlay, fate)]));
     }
     return prompt({ title: "Remove this member?", verb: "Remove",
-      text: ["No member will link to ", did(member), " or accept its messages. The invitation that admitted it is revoked, unless it is shared."] },
+      text: ["No member will link to ", did(member), " or accept its messages. The invitation that admitted it is closed, unless it is shared and has no tags."] },
     () => call("POST", "/v1/overlay/remove", { member }).then((/** @type {Overlay & WithMail} */ overlay) => {
       const open = overlay.invitations.find(({ state, admitted }) => state === "open" && admitted.includes(member));
       const warning = open && ` It can join again with a new account until you revoke invitation ${open.id}.`;
@@ -186,17 +216,19 @@ const ACTIONS = {
 
   async invite(role) {
     /** @type {(values: Record<string, string>) => Promise<Ticket & { command: string, only_here: boolean }>} */
-    const issue = (values) => call("POST", "/v1/invite", values);
+    const issue = ({ name, tags = "" }) => call("POST", "/v1/invite", { name, tags: tagsIn(tags) });
     const isOpen = role === "open";
-    const invited = await (isOpen ? issue({}) : prompt({ title: "Invite someone", verb: "Invite", fields: [{ name: "name", label: "The newcomer's name" }] }, issue));
+    const invited = await (isOpen ? issue({}) : prompt({ title: "Invite someone", verb: "Invite",
+      fields: [{ name: "name", label: "The newcomer's name" }, { name: "tags", label: "Tags, if any", optional: true }] }, issue));
     if (!invited) return;
     await showTicket("Invitation", ["The newcomer runs this command. ", isOpen ? "Anyone who has the ticket can use it." : "It works once, within 7 days; keep it secret."], invited,
       invited.only_here && ["This ticket works only on this machine, where the newcomer needs a home of its own: set OVERLANE_HOME. For other machines, run ",
         command("stop"), " and ", command("start --listen 0.0.0.0"), ", and invite again."]);
   },
 
-  createGroup: () => prompt({ title: "Create group", verb: "Create", fields: [{ name: "name", label: "Group name" }] },
-    (values) => call("POST", "/v1/groups", values).then(() => "Created.")),
+  createGroup: () => prompt({ title: "Create group", verb: "Create",
+    fields: [{ name: "name", label: "Group name" }, { name: "tag", label: "For every member with this tag, if any", optional: true }] },
+  ({ name, tag }) => call("POST", "/v1/groups", { name, for_tag: tag.trim() || undefined }).then(() => "Created.")),
 
   joinGroup: () => prompt({ title: "Join group", verb: "Join", fields: [{ name: "ticket", label: "Group ticket or name" }] },
     (values) => call("POST", "/v1/groups/join", values).then((/** @type {Group} */ { member, courses }) => (

@@ -3,7 +3,7 @@ import { Refused, Unanswered } from "./ask.js";
 import { byId, code, el, empty, show } from "./dom.js";
 import { withNames } from "./words.js";
 
-/** @typedef {{ name: string, label: string, value?: string, list?: string }} Field */
+/** @typedef {{ name: string, label: string, value?: string, list?: string, optional?: boolean }} Field */
 
 /**
  * A button that runs an action of actions.js. It has no listener of its own, so lists can be redrawn freely.
@@ -150,8 +150,8 @@ function closeButton(label) {
  */
 export async function prompt({ title, text, verb, fields = [] }, submit) {
   const problem = el("p", { class: "result", role: "alert" });
-  const inputs = fields.map(({ name, label, value, list }) => el("label", {}, label,
-    el("input", { name, value, list, required: "", autocomplete: "off", autocapitalize: "none", spellcheck: "false" })));
+  const inputs = fields.map(({ name, label, value, list, optional }) => el("label", {}, label,
+    el("input", { name, value, list, required: !optional && "", autocomplete: "off", autocapitalize: "none", spellcheck: "false" })));
   const form = /** @type {HTMLFormElement} */ (el("form", { class: "stacked" }, inputs, problem,
     el("p", { class: "buttons" }, el("button", { type: "submit", class: "primary" }, verb), closeButton("Cancel"))));
   /** @type {Promise<T | undefined> | undefined} */

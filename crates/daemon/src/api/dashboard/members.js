@@ -14,12 +14,13 @@ import { clock, command, count, duration, number, short } from "./words.js";
  * @property {string | null} moved_name
  * @property {boolean | null} answers
  * @property {string[]} tags
+ * @property {string[]} [local_tags] those of its tags that only this node knows
  * @property {boolean} linked
  * @property {boolean | null} online null if this node cannot know
  * @property {number | null} last_seen_ms
  * @property {string | null} version
  * @property {number | null} backlog
- * @typedef {{ id: string, state: string, expires_ms: number, uses: number, admitted: string[], tags: string[] }} Invitation
+ * @typedef {{ id: string, name?: string | null, state: string, expires_ms: number, uses: number, admitted: string[], tags: string[] }} Invitation
  * @typedef {{ role: string, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[], refused?: { did: string, error: string }[] }} Overlay
  */
 
@@ -197,8 +198,8 @@ function drawTable() {
 }
 
 /** @type {(invitation: Invitation) => HTMLElement} */
-const invitation = ({ id, state, expires_ms, uses, admitted, tags }) => item([
-  el("p", {}, code(id), " ", chips(tags)),
+const invitation = ({ id, name, state, expires_ms, uses, admitted, tags }) => item([
+  el("p", {}, name && [peerText(name), " "], code(id), " ", chips(tags)),
   detail(`Admitted ${number(admitted.length)} of ${number(uses)}; `,
     state === "used" ? "used up" : expires_ms === 0 ? "closed by a restore"
       : [state === "open" ? "valid until " : "expired ", clock(expires_ms)]),
@@ -243,7 +244,8 @@ export function describeMember(did) {
   return {
     title: name ?? short(did),
     content: el("dl", { class: "facts" }, facts.map((fact) => fact && el("div", {}, el("dt", {}, fact[0]), el("dd", {}, fact[1])))),
-    rename: ["owner", "admin"].includes(overlay.role) && !isRemoved && "Rename",
+    tags: member.tags.filter((tag) => !member.local_tags?.includes(tag)),
+    edits: mayInvite(overlay) && !isRemoved ? ["Rename", "Change tags", ...(isOwner ? [] : ["Replace machine"])] : [],
     change: mayInvite(overlay) && !isOwner && (isRemoved ? "Readmit" : "Remove from overlay"),
   };
 }

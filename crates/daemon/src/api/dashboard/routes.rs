@@ -38,6 +38,9 @@ pub struct DashboardReport {
 pub struct NodeTicketRequest {
     /// In a private overlay, the name that it gets. An open network does not learn who uses a ticket.
     name: Option<String>,
+    /// In a team, the tags that it gets.
+    #[serde(default)]
+    tags: Vec<String>,
 }
 
 /// An invitation to this node's network.
@@ -115,7 +118,7 @@ pub(in crate::api) async fn invite_node(
     daemon: Shared,
     asked: NodeTicketRequest,
 ) -> Answer<NodeTicketReport> {
-    let NodeTicketRequest { name } = asked;
+    let NodeTicketRequest { name, tags } = asked;
     let node = &daemon.node;
     let urls = node.inspect().urls();
     let is_local = |url: &String| NodeUrl::parse(url).is_ok_and(|url| url.is_local());
@@ -123,6 +126,7 @@ pub(in crate::api) async fn invite_node(
     let (start, ticket) = if node.members().membership().is_some() {
         let mut options = InviteOptions::default();
         options.name = name;
+        options.tags = tags;
         let invitation = node.invite(options).await?;
         only_here = invitation.ticket().urls.iter().all(is_local);
         ("start", invitation.to_string())
