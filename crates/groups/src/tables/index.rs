@@ -102,6 +102,10 @@ impl Groups {
 
     pub(super) fn keep_index(&mut self, log: &LogId, index: Index) {
         if let Some(known) = self.groups.get_mut(log) {
+            // The health check reports a long wait. A node that only hosts never gets a key.
+            if !index.locked.is_empty() && known.has(&self.did) {
+                known.keyring.search.note_waiting(self.last);
+            }
             known.table.index = Some(index);
         }
     }

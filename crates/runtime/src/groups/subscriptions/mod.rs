@@ -183,6 +183,9 @@ impl Group {
     ) -> Result<(), SubscriptionError> {
         self.check_standing().await?;
         let view = self.view().await?;
+        if view.kind == super::GroupKind::Table {
+            return Err(GroupsError::from(GroupError::IsTable).into());
+        }
         if view.revision > 0 && !view.member {
             let (group, author) = (self.id, self.node.did());
             return Err(GroupsError::from(GroupError::NotAMember { group, author }).into());
