@@ -103,7 +103,12 @@ fn cli_recipes_are_short_and_work_as_printed() {
 #[ignore = "slow"]
 fn cli_fleet_recipe_works_as_printed() {
     // The rest of the page needs systemd.
-    let page = example_page("docs/tutorial/fleet.md");
+    let folder = if is_of_a_release() {
+        "tutorial"
+    } else {
+        "guides"
+    };
+    let page = example_page(&format!("docs/{folder}/fleet.md"));
     let (trial, _) = page.split_once("## Real devices").expect("the section");
     let (trial, laptop) = trial
         .split_once("## An operator's laptop")
