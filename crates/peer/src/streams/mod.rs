@@ -175,7 +175,11 @@ impl Peer {
             );
         }
         for (handle, error) in failed {
-            if let Some(pipe) = table.detach(handle, Some(Reason::Revoked)) {
+            let reason = match error {
+                StreamError::Offline { .. } => Reason::Aborted,
+                _ => Reason::Revoked,
+            };
+            if let Some(pipe) = table.detach(handle, Some(reason)) {
                 pipe.cut(error);
             }
         }

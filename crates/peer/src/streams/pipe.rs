@@ -17,7 +17,10 @@ use super::StreamError;
 
 /// The credit with which each direction begins.
 pub(super) const CREDIT_FIRST_BYTES: usize = 64 * 1024;
-const CREDIT_MAX_BYTES: usize = 8 << 20;
+const CREDIT_MAX_BYTES: usize = 4 << 20;
+
+/// Credit cannot be taken back from an idle stream, so it leaves this much of the node's memory for sending.
+const SENDING_RESERVE_BYTES: usize = 8 << 20;
 
 /// What a writer may always leave for the peer to send, and the most while the node has memory to spare.
 pub(super) const UNSENT_MIN_BYTES: usize = 16 * 1024;
@@ -257,8 +260,10 @@ impl Pipe {
         }
         if now_ms - self.measured.0 <= 2 * round_trip_ms {
             // The quarter leaves some for the streams that come later.
-            let step =
-                (self.credit_bytes.min(*spare_bytes / 4)).min(CREDIT_MAX_BYTES - self.credit_bytes);
+            let step = (self
+                .credit_bytes
+                .min(spare_bytes.saturating_sub(SENDING_RESERVE_BYTES) / 4))
+            .min(CREDIT_MAX_BYTES - self.credit_bytes);
             self.credit_bytes += step;
             *spare_bytes -= step;
         }

@@ -36,6 +36,10 @@ const FOLLOWED: &[(&str, &str)] = &[
         "expiry",
         "cli_a_message_that_a_corrected_clock_has_expired_is_retried_once",
     ),
+    (
+        "exposures",
+        "cli_an_exposed_port_without_a_service_or_from_a_backup_is_closed_as_advised",
+    ),
     ("failing", "cli_a_failing_message_is_shown_and_parked"),
     (
         "governance",

@@ -11,6 +11,7 @@ mod mail;
 mod members;
 mod queues;
 mod servers;
+mod streams;
 
 use std::fs;
 use std::path::Path;
