@@ -158,15 +158,23 @@ fn cli_fleet_recipe_works_as_printed() {
 fn cli_readme_commands_work_as_printed() {
     // The reader's own node may be listening on the README's port.
     let port = format!(":{}", crate::ports::reserved_address().port());
-    let mut blocks = blocks(&example_page("README.md").replace(":7420", &port));
+    let page = example_page("README.md").replace("203.0.113.7", "127.0.0.1");
+    let mut blocks = blocks(&page.replace(":7420", &port));
     for block in &mut blocks {
         // The program is already built, and these tests are already running.
         let lines = block.commands.lines();
-        let lines: Vec<_> = lines.filter(|it| !it.starts_with("cargo ")).collect();
+        let lines = lines.filter(|line| !line.starts_with("cargo "));
+        let lines = Vec::from_iter(lines.map(|line| {
+            if line.starts_with("overlane invite") {
+                format!("ticket=$({line})")
+            } else {
+                line.to_owned()
+            }
+        }));
         block.commands = (lines.join("\n"))
             .replace("# On Ben's machine", "export OVERLANE_HOME=ben")
             .replace("# On Ann's machine", "export OVERLANE_HOME=ann")
-            .replace("overlane invite ann", "ticket=$(overlane invite ann)")
+            .replace("# On the server", "export OVERLANE_HOME=server")
             .replace("TICKET", "$ticket");
     }
     assert!(blocks.iter().any(|it| it.printed.is_some()), "{blocks:?}");
