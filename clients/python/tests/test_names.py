@@ -32,14 +32,30 @@ def test_members_of_a_team_know_each_other(tmp_path: Path) -> None:
         assert ben.join_group("lunch", owner="ann").id == lunch.id
         assert ben.join_group("lunch").read_after().posts[0].author_published_name == "ann"
 
-        hub.add_contact("anna", ann.did)
-        hub.add_contact("ann", ben.did)
-        while not any(member.moved_name for member in ann.members()):
+        hub.rename_member("ann", "anna")
+        hub.rename_member("ben", "ann")
+        while not any(member.did == ben.did and member.name == "ann" for member in ann.members()):
             time.sleep(0.05)
-        with pytest.raises(OverlaneError, match="contact/name_moved"):
-            ann.send("ann", "hello")
-        ann.accept_name("ann")
         assert ann.send("ann", "hello").to == ben.did
+
+
+def test_a_tag_brings_its_table_and_passes_to_a_replacement(tmp_path: Path) -> None:
+    with Node(tmp_path / "office") as office, Node(tmp_path / "old") as old, Node(tmp_path / "new") as new:
+        office.create_table("prices", for_tag="shop").put("4711", "4.50")
+        old.join(office.invite("till", tags="shop", confined=True))
+        office.tag_member("till", "north", "south")
+        office.untag_member("till", "south")
+        with pytest.raises(OverlaneError, match="group/not_administrator"):
+            old.create_group("own", for_tag="shop")
+
+        replaced = office.replace_member("till")
+        assert (replaced.did, replaced.tags, replaced.confined) == (old.did, ["north", "shop"], True)
+        new.join(replaced.ticket)
+        entry = new.table("prices").get("4711").entry
+        assert entry and entry.value == b"4.50"
+        assert office.send("till", "hello").to == new.did
+        office.remove_member("till")
+        assert [member.state for member in office.members()] == ["removed"] * 2
 
 
 def test_a_team_is_saved_and_its_server_lets_a_sender_leave(tmp_path: Path) -> None:

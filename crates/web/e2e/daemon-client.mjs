@@ -439,12 +439,18 @@ test("members of a team know each other by name", LIMIT, async (context) => {
   const { posts } = await (await ben.joinGroup("lunch", { name: "food" })).readAfter();
   assert.equal(posts[0].authorPublishedName, "ann");
 
-  await hub.addContact("anna", ann.did);
-  await hub.addContact("ann", ben.did);
-  while (!(await ann.names()).some(({ moved }) => moved)) await sleep(50);
-  await assert.rejects(ann.send("ann", "hello"), { code: "contact/name_moved" });
-  await ann.acceptName("ann");
+  await hub.renameMember("ann", "anna");
+  await hub.renameMember("ben", "ann");
+  while (!(await ann.members()).some(({ did, name }) => did === ben.did && name === "ann")) await sleep(50);
   assert.equal((await ann.send("ann", "hello")).to, ben.did);
+
+  await hub.tagMember("anna", "shop", "north");
+  await hub.untagMember("anna", "north");
+  assert.equal((await (await hub.createGroup("news", { forTag: "shop" })).info()).members.length, 2);
+  const { did, name, tags } = await hub.replaceMember("anna");
+  assert.deepEqual([did, name, tags], [ann.did, "anna", ["shop"]]);
+  await hub.removeMember("ann");
+  assert.deepEqual((await hub.members()).map(({ state }) => state), ["removed", "removed"]);
 });
 
 test("the guide's team is saved, and its server lets a sender leave", LIMIT, async (context) => {
