@@ -119,8 +119,6 @@ impl Groups {
                 .retain(|account, _| !joiners.contains_key(account));
         }
         published?;
-        // That roster may have begun the second epoch.
-        let shares = grants_history && self.has_earlier_keys(&log);
         // An account that was removed does not keep its claim to the earlier posts.
         let former_readers = readers.len();
         readers.retain(|reader| !joiners.contains_key(reader));
@@ -140,7 +138,8 @@ impl Groups {
 
     fn has_earlier_keys(&self, log: &LogId) -> bool {
         let group = self.groups.get(log);
-        group.is_some_and(|group| group.keyring.epochs() > 1)
+        // A member of a table needs the first key to write, so that must come with whichever roster it joins by.
+        group.is_some_and(|group| group.keyring.epochs() > 1 || group.is_table())
     }
 
     /// Whether anybody may have posted. The owner cannot know what another member has written offline, or what a

@@ -38,7 +38,7 @@ const { open } = await import(join(root, "entry.mjs"));
 
 /**
  * Type-checks only while the client has a tab's signatures, apart from the differences that the manual lists.
- * @typedef {"joinGroup" | "group" | "groups" | "exportIdentity" | "fetch" | "events" | "connect" | "leave" | "receipt" | "status" | "sendBatch"} Different
+ * @typedef {"joinGroup" | "group" | "groups" | "table" | "exportIdentity" | "fetch" | "events" | "connect" | "leave" | "receipt" | "status" | "sendBatch"} Different
  * @typedef {"receive" | "messages" | "queue" | "inspect" | "consume"} WithoutMail
  * @type {(node: OverlaneNode) => Omit<TabNode, Different | WithoutMail> & Record<WithoutMail, Function>}
  */
@@ -371,7 +371,8 @@ test("a table has values, a marker and changes", LIMIT, async (t) => {
   assert.deepEqual((await prices.get("logo")).entry?.value, new Uint8Array(BINARY));
   const next = async () => {
     const { value: event } = await events.next();
-    return event?.type === "marker" ? event.current : [event?.type, event?.key, event?.text()];
+    assert.ok(event);
+    return event.type === "marker" ? event.current : [event.type, event.key, event.text()];
   };
   assert.deepEqual([await next(), await next()], [["put", "4711", "4.50"], true]);
   await prices.delete("4711");

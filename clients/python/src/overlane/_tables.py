@@ -6,9 +6,10 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from ._api import RECONNECT_SECONDS
 from ._groups import READ_WAIT_MAX, AsyncGroup
 from ._records import Body, OverlaneError, encode
-from ._session import ABSENT, RECONNECT_SECONDS
+from ._session import ABSENT
 
 if TYPE_CHECKING:
     from ._node import AsyncNode
