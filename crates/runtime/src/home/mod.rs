@@ -52,9 +52,9 @@ mod postgres;
 mod queue_stats;
 mod repair;
 mod restoring;
-pub(crate) mod server;
+mod server;
 mod stores;
-mod team;
+pub(crate) mod team;
 mod tenancy;
 
 use std::ops::Deref;
