@@ -9,7 +9,7 @@ use overlane_link::Links;
 use overlane_link::http::NodeUrl;
 use overlane_peer::membership::Gate;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::join_status::{POLL_INTERVAL, url_of};
 use super::{Denied, Invitation, InviteOptions, JoinStatus, Members, MembershipError};
@@ -20,6 +20,9 @@ use crate::{Node, NodeError};
 
 /// How long [`Node::join_ticket`] waits for the issuer of a server's ticket, which redials within 16 seconds.
 pub(super) const ISSUER_WITHIN: Duration = Duration::from_secs(30);
+
+/// How long an admitted server waits for its pass and its entry in the directory.
+const COMPLETE_WITHIN: Duration = Duration::from_secs(2);
 
 /// The pause before a pass is requested again.
 const RENEWAL_RETRY: Duration = Duration::from_secs(10);
@@ -96,6 +99,15 @@ impl Members {
                 return Err(NodeError::Closed);
             }
         }
+        // The pass and the directory follow the roster, and the issuer may go offline once the join has returned.
+        let is_complete = || {
+            let own = self.membership();
+            own.is_some_and(|own| !own.lacks_pass() && own.names().entry(own.account()).is_some())
+        };
+        let admitted = Instant::now();
+        while !is_complete() && admitted.elapsed() < COMPLETE_WITHIN {
+            sleep(POLL_INTERVAL).await;
+        }
         self.catch_up().await;
         Ok(JoinStatus {
             has_joined: true,
@@ -150,7 +162,7 @@ pub(crate) async fn keep_pass(
                 return;
             },
             () = membership_changes.notified() => {}
-            () = tokio::time::sleep(RENEWAL_RETRY), if must_retry => {}
+            () = sleep(RENEWAL_RETRY), if must_retry => {}
         }
     }
 }

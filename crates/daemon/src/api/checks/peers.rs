@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use overlane_core::identity::CLOCK_SKEW_MS;
-use overlane_peer::membership::UPGRADE_REQUIRED;
+use overlane_peer::membership::{Denied, UPGRADE_REQUIRED};
 
-use super::words::{dial_remedy, list};
+use super::words::{code_in, dial_remedy, list};
 use super::{Facts, Running, Severity, Step};
 use crate::api::{
     Cause, ClockOffsetReport, DiagnosisReport, DuplicateReport, OtherProtocolReport, PeerReport,
@@ -72,8 +72,15 @@ pub(super) fn unlinked(
         .filter(|peer| peer.state != "linked")
         // The check of protocols names those.
         .filter(|peer| !has_other_protocol(peer) || diagnosis.other_protocols.is_empty())
+        // The check of the membership names a join that waits.
+        .filter(|peer| severity != Severity::Bad || !awaits_issuer(peer))
         .map(step)
         .collect()
+}
+
+fn awaits_issuer(peer: &PeerReport) -> bool {
+    let cause = peer.error.as_ref();
+    cause.is_some_and(|cause| code_in(&cause.message) == Some(Denied::ISSUER_OFFLINE))
 }
 
 fn has_other_protocol(peer: &PeerReport) -> bool {
