@@ -46,7 +46,7 @@ const shows = (selector, hasText) => page.locator(selector, { hasText }).first()
  * @param {string[]} words
  */
 async function said(...words) {
-  const { stdout, stderr } = await promisify(execFile)(program, ["--home", hub.home, ...words]);
+  const { stdout, stderr } = await promisify(execFile)(program, ["--home", hub.home, ...words], { maxBuffer: 1 << 22 });
   return stdout + stderr;
 }
 
@@ -95,7 +95,7 @@ await test("a download over a slow line shows its progress, and the terminal nam
   await shows("#unread-result", /Downloaded/);
 
   const id = await page.getByRole("button", { name: "Download photo.bin" }).getAttribute("data-argument") ?? "";
-  assert.match(await said("queue", "show", id), /from pump /);
+  assert.ok((await said("queue", "show", id)).includes(`${id}  from pump `));
 });
 
 await test("cancelled and rejected messages hide no retryable one, and the line after Retry follows it", async () => {
