@@ -163,6 +163,9 @@ impl Groups {
             self.note_host_fetching(log, from, now);
             if let Some(sync) = self.sync(&log, &from) {
                 sync.regreetings.note_progress(now);
+                if let Some(Frame::Push { seq, .. } | Frame::SendAck { seq, .. }) = decoded {
+                    sync.seen_below = sync.seen_below.max(seq.saturating_add(1));
+                }
             }
             let is_post = matches!(decoded, Some(Frame::Send { .. }));
             self.remind_at_once(log, from, is_post && posted_to.replace(log) != Some(log));

@@ -16,7 +16,7 @@ use super::wire::WireMessage;
 use super::{AuthorStart, Groups, GroupsError, Now, PAUSE_MS};
 
 /// A log that lacks more of a host's posts than this fetches them in order. Fewer arrive in about one batch anyway.
-const FAR_BEHIND_POSTS: u64 = 512;
+pub(super) const FAR_BEHIND_POSTS: u64 = 512;
 
 /// The search for the start of a sync with one host.
 #[derive(Debug, Clone, Copy, Default)]

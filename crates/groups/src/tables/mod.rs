@@ -17,6 +17,7 @@ mod writing;
 use overlane_core::group::{GroupId, POST_BODY_MAX_BYTES};
 use overlane_core::wire::cbor::{from_slice, record, to_vec};
 use overlane_core::{Coded, Did};
+use overlane_logs::bounds::NUMBER_MAX;
 use overlane_logs::{Bookmark, Located, LogId, LogStore, LogsError};
 use zeroize::Zeroizing;
 
@@ -25,6 +26,7 @@ use index::Index;
 pub use reading::{Lookup, TableChanges, TablePage};
 pub use writing::TableWrite;
 
+use crate::range::FAR_BEHIND_POSTS;
 use crate::rows::{TABLE_BOOKMARK_ROWS, key};
 use crate::state::Group;
 use crate::{Effect, GroupEvent, Groups, GroupsError};
@@ -205,8 +207,21 @@ impl Groups {
         from_slice::<BookmarkRow>(&row.1).ok().map(|row| row.0)
     }
 
-    pub(crate) fn store_table_bookmark(&mut self, log: &LogId, host: &Did, end: Bookmark) {
-        if end.seq > 0 && self.is_table(log) && self.table_bookmark(log, host) != Some(end) {
+    /// A sync has settled. `end` is where the host's copy ended when it began, or the default if that was not asked.
+    pub(crate) fn store_table_bookmark(&mut self, log: &LogId, host: &Did, mut end: Bookmark) {
+        let sync = self.sync(log, host);
+        let seen_below = sync.map_or(0, |sync| std::mem::take(&mut sync.seen_below));
+        if (end.seq + 1..=NUMBER_MAX).contains(&seen_below) {
+            // The highest time marks an estimate. The comparison finds any entry that it skips.
+            end = Bookmark {
+                seq: seen_below,
+                stored_ms: u64::MAX,
+            };
+        }
+        if end.seq > FAR_BEHIND_POSTS
+            && self.is_table(log)
+            && self.table_bookmark(log, host) != Some(end)
+        {
             let row = key(TABLE_BOOKMARK_ROWS, log, &host.0);
             self.logs.put_row(row, Some(to_vec(&BookmarkRow(end))));
         }

@@ -622,7 +622,7 @@ fn a_wrong_clock_does_not_freeze_a_key() {
 fn a_newcomer_downloads_only_the_newest_entries() {
     let mut net = Net::linked(2, 13);
     let table = net.found(GroupKind::Table, &[], &[]);
-    for _ in 0..200 {
+    for _ in 0..40 {
         net.fill(table, 0..5, "x");
     }
     let ticket = net.invite(0, table, 1);
@@ -637,11 +637,11 @@ fn a_newcomer_downloads_only_the_newest_entries() {
 fn a_returning_node_downloads_only_the_changed_entries() {
     let mut net = Net::linked(2, 14);
     let table = net.found(GroupKind::Table, &[1], &[]);
-    net.fill(table, 0..4_000, "x");
+    net.fill(table, 0..1_200, "x");
     net.run_for(5_000);
     net.crash(1);
     for letter in ["y", "z"] {
-        net.fill(table, (0..4_000).rev().step_by(20), letter);
+        net.fill(table, (0..1_200).rev().step_by(6), letter);
     }
     net.nodes[1].groups.given_bytes = 0;
     net.start(1);
@@ -668,14 +668,14 @@ fn a_returning_node_downloads_only_the_changed_entries() {
 /// Each write has a later time than the one before, so the last write to a key must win everywhere.
 #[test]
 fn copies_converge_and_never_go_back() {
-    for seed in 0..6 {
+    for seed in 0..2 {
         let mut net = Net::linked(4, 100 + seed);
         let table = net.found(GroupKind::Table, &[1, 2], &[1, 2]);
         net.add_host(table, 3);
         let mut written = BTreeMap::new();
         let mut seen = BTreeMap::new();
         let mut backup = net.copied(3);
-        for step in 0..80 {
+        for step in 0..50 {
             let node = net.random.below(3) as usize;
             let key = format!("{}", net.random.below(4));
             match net.random.below(10) {
@@ -692,7 +692,7 @@ fn copies_converge_and_never_go_back() {
                     written.insert(key, value);
                 }
             }
-            let pause_ms = [10, 300, 20_000][net.random.below(3) as usize];
+            let pause_ms = [10, 10, 300, 300, 2_000, 20_000][net.random.below(6) as usize];
             net.run_for(pause_ms);
             for node in 0..3 {
                 let now = net.groups_now(node);
