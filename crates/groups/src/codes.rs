@@ -21,7 +21,7 @@ pub enum Problem {
     AuditUnanswered,
     /// An account has a group's tag, and the group's owner has not admitted it yet.
     #[code("group/awaits_owner")]
-    #[remedy = "bring the group's owner online"]
+    #[remedy = "bring the group's owner online; if it is, run `overlane health` there"]
     AwaitsOwner,
     /// An account has lost a group's tag or left the team, and the group's owner has not changed the key yet. Until it
     /// does, an account that is still in the team can read new posts.

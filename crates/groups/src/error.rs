@@ -84,12 +84,17 @@ pub enum GroupsError {
         /// The tag.
         tag: String,
     },
+    /// The owner of a group for a tag was removed, or is no longer an administrator. Newcomers do not get the group.
+    #[code("group/owner_gone", Usage)]
+    #[remedy = "appoint the owner again, or create the group again on an administrator; the old one is then called `NAME-old`, and `{overlane} group leave` deletes it"]
+    #[error("its owner is no longer an administrator, so its tag brings no new members")]
+    OwnerGone,
     /// The text cannot be a tag.
     #[code("group/bad_tag", Usage)]
     #[remedy = "use a tag as `{overlane} member list` shows it"]
     #[error("a tag is one word of up to 32 letters, digits and `-_.@`")]
     BadTag,
-    /// Only an administrator of a team can give a group to a tag, and the tag's holders join only while it is one.
+    /// Only an administrator of a team can give a group to a tag.
     #[code("group/not_administrator", Usage)]
     #[remedy = "create the group on an administrator, or have the team's owner run `overlane member appoint NAME`"]
     #[error(

@@ -121,6 +121,9 @@ impl Groups {
         } = options;
         let rule = for_tag.map(|tag| self.draft_rule(&tag, history));
         let rule = rule.transpose()?;
+        if rule.is_some() {
+            self.retire_namesake(&name);
+        }
         let name = self.check_name(&name)?;
         hosts.iter().try_for_each(|it| self.check_allowed(*it))?;
         let drawn = self.draw();

@@ -8,7 +8,7 @@
 //!
 //! - A node stores a rule, and joins by it, only while an administrator owns the group.
 //! - A host can delay a rule, but cannot change its name, tag or roster.
-//! - An automatic join never takes the name of another group.
+//! - An automatic join takes the name of another group only if that one came from a rule that is no longer in force.
 
 mod owner;
 mod spread;
@@ -23,7 +23,7 @@ use overlane_logs::{AnyLogs, LogId, LogStore};
 use super::open::{OpenError, corrupt, unreadable};
 use super::rows::{TAG_RULE_ROWS, key, of_key};
 use super::standing::Overlay;
-use super::{FetchFrom, GroupTicket, Groups, GroupsError, LEAVING_MS};
+use super::{FetchFrom, GroupTicket, Groups, GroupsError, LEAVING_MS, is_name};
 use crate::Now;
 
 pub use status::TagGroup;
@@ -201,13 +201,15 @@ impl Groups {
         self.tagged.is_review_due = false;
     }
 
-    /// Deletes a rule that ended long ago, or whose owner the team has removed. Returns whether it did.
+    /// Deletes a rule that ended long ago, or whose owner the team has removed, unless this node still has the group. Returns
+    /// whether it did.
     fn drop_obsolete_rule(&mut self, log: LogId, now: Now) -> bool {
         let age_now_ms = self.logs.age_now_ms(now.wall_ms);
         let is_obsolete = self.tagged.rules.get(&log).is_some_and(|known| {
             self.excluded.contains(&known.owner())
                 || known.rule().is_ended && known.ended_ms.saturating_add(LEAVING_MS) < age_now_ms
         });
+        let is_obsolete = is_obsolete && !self.groups.contains_key(&log);
         if is_obsolete {
             self.tagged.rules.remove(&log);
             self.store_rule(log);
@@ -237,6 +239,7 @@ impl Groups {
         };
         // A table has no history to leave out.
         let is_partial = self.tagged.is_metered && !rule.is_table;
+        self.retire_namesake(&ticket.name);
         let joined = self.start_joining(ticket, None, now);
         if joined.is_ok() && is_partial {
             self.fetch_from(log, FetchFrom::Now, now);
@@ -244,6 +247,27 @@ impl Groups {
         if let Some(known) = self.tagged.rules.get_mut(&log) {
             known.join_error = joined.err();
         }
+    }
+
+    /// Renames the group with this name to `NAME-old`, if it came from a rule that is no longer in force. Its successor
+    /// then needs no command on any member, and the old posts stay.
+    pub(super) fn retire_namesake(&mut self, name: &str) -> Option<()> {
+        let id = self.find(name)?;
+        let log = LogId::group(id);
+        let known = self.tagged.rules.get(&log)?;
+        // A dismissed owner still signs rules, which carry its name for the group.
+        if known.owner() == self.did || known.is_in_force(&**self.overlay.as_ref()?) {
+            return None;
+        }
+        let names = [format!("{name}-old"), id.to_string()];
+        let retired = names
+            .into_iter()
+            .find(|retired| is_name(retired) && self.find(retired).is_none())?;
+        tracing::warn!(group = %id, name, retired, "a new group for a tag takes the name of a former one");
+        self.groups.get_mut(&log)?.row.name = retired;
+        self.store_group(log);
+        self.has_unreported_rosters = true;
+        Some(())
     }
 
     /// Replaces a group's rule by one of a higher rank.

@@ -6,7 +6,7 @@ use overlane_logs::LogId;
 
 use super::{KnownRule, entitled, is_entitled, is_unentitled};
 use crate::standing::Overlay;
-use crate::{Groups, GroupsError};
+use crate::{Groups, GroupsError, is_same_name};
 
 /// A group whose members are the holders of a tag. This node need not be one of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,7 +14,7 @@ use crate::{Groups, GroupsError};
 pub struct TagGroup {
     /// The group.
     pub group: GroupId,
-    /// The owner's name for it.
+    /// The owner's name for it, or the local one if that owner is no administrator.
     pub name: String,
     /// The tag.
     pub tag: String,
@@ -26,7 +26,7 @@ pub struct TagGroup {
     pub leaving: Vec<Did>,
     /// Whether the group has no room for another member.
     pub is_full: bool,
-    /// Why this node has not joined although it is listed, or why newcomers to its own group do not.
+    /// Why this node has not joined although it is listed, or why no newcomer does.
     pub error: Option<GroupsError>,
 }
 
@@ -46,7 +46,7 @@ impl Groups {
         let rule = known.rule();
         let owner = known.owner();
         let is_in_force = known.is_in_force(team);
-        if rule.is_ended || !is_in_force && !self.groups.contains_key(&log) {
+        if rule.is_ended {
             return None;
         }
         let revision = self.groups.get(&log).map_or(0, |group| group.revision());
@@ -70,17 +70,30 @@ impl Groups {
             joining.retain(|&account| account == self.did);
             leaving.clear();
         }
-        let is_dismissed = owner == self.did && !is_in_force;
-        let dismissal = is_dismissed.then_some(GroupsError::NotAdministrator);
+        let local = self.groups.get(&log);
+        let mut name = rule.name.clone();
+        let mut error = known.join_error.clone();
+        if !is_in_force {
+            let mut rules = self.tagged.rules.values();
+            let has_successor = rules
+                .any(|other| other.is_in_force(team) && is_same_name(&other.rule().name, &name));
+            if local.is_none() && has_successor {
+                return None;
+            }
+            name = local.map_or(name, |group| group.row.name.clone());
+            error = Some(GroupsError::OwnerGone);
+            joining.clear();
+            leaving.clear();
+        }
         Some(TagGroup {
             group: GroupId(log.0),
-            name: rule.name.clone(),
+            name,
             tag: rule.tag.clone(),
             owner,
             joining,
             leaving,
             is_full: members.len() >= GROUP_MEMBERS_MAX,
-            error: known.join_error.clone().or(dismissal),
+            error,
         })
     }
 }

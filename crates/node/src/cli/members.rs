@@ -128,9 +128,14 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             output.answer(&report, |_| {
                 format!("{} is no longer an administrator", did.trim())
             })?;
+            super::groups::tagged::warn_of_waiting(home);
         }
         Member::RecoveryKey { file } => return recovery::create(home, file, output),
-        Member::Recover { file, keep } => return recovery::recover(home, file, *keep, output),
+        Member::Recover { file, keep } => {
+            let done = recovery::recover(home, file, *keep, output)?;
+            super::groups::tagged::warn_of_waiting(home);
+            return Ok(done);
+        }
         Member::Revoke { id } => {
             let id = invitation_id(id)?;
             let report = request::send(

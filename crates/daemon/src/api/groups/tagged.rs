@@ -74,7 +74,8 @@ pub(super) fn warnings(node: &Node, group: &TagGroup) -> Vec<GroupWarning> {
     let owner = label(&group.owner);
     if !group.leaving.is_empty() {
         let leaving = list(&group.leaving);
-        let problem = format!("its key stays with {leaving} until its owner, {owner}, is online");
+        let problem =
+            format!("its key stays with {leaving} until its owner, {owner}, has changed it");
         warn(Problem::REMOVAL_AWAITS_OWNER, problem);
     }
     if !group.joining.is_empty() {
@@ -87,10 +88,12 @@ pub(super) fn warnings(node: &Node, group: &TagGroup) -> Vec<GroupWarning> {
         } else if group.owner == node.did() {
             warn(
                 Problem::NOT_ADMITTED,
-                format!("the tag does not admit {joining}"),
+                format!(
+                    "this node lacks a usable key of {joining}, or knows of a removal that it had lost"
+                ),
             );
         } else {
-            let problem = format!("{joining} will be admitted once its owner, {owner}, is online");
+            let problem = format!("its owner, {owner}, has yet to admit {joining}");
             warn(Problem::AWAITS_OWNER, problem);
         }
     }

@@ -259,12 +259,21 @@ fn law_only_the_tag_decides_and_only_an_administrator_may_use_one() {
     };
     assert_eq!(team.refusal(OWNER, invite), "group/by_tag");
 
-    // A dismissed owner gets no further members, and says so.
+    // A dismissed owner gets no further members, until another administrator creates the group again.
+    team.post(OWNER, group, "old");
     team.latest.administrators.remove(0);
     team.tag(OTHER_SHOP, &["shop"]);
     assert_eq!(team.view(OTHER_SHOP, group), None);
-    let error = team.status(OWNER).error.unwrap();
-    assert_eq!(error.code(), "group/not_administrator");
+    for node in [OWNER, OFFICE, SHOP] {
+        assert_eq!(team.status(node).error.unwrap().code(), "group/owner_gone");
+    }
+    let successor = team.try_create(OFFICE, false).unwrap();
+    for node in [SERVER, SHOP, OTHER_SHOP] {
+        assert_eq!(team.net.groups(node).find("prices"), Some(successor));
+    }
+    assert_eq!(team.net.groups(SHOP).find("prices-old"), Some(group));
+    assert_eq!(team.readable(SHOP, group), ["old"]);
+    assert_eq!(team.status(OFFICE).error, None);
 }
 
 #[test]
@@ -379,10 +388,7 @@ fn law_a_host_that_leaves_stays_out_and_a_deleted_group_ends_everywhere() {
     assert!(team.view(SHOP, group).unwrap().removed);
     assert_eq!(team.readable(SHOP, group), ["last"]);
 
-    // The successor takes the name once the member has left the old group.
     let successor = team.create(false);
-    team.net.asked(SHOP, Ask::Leave { group }).unwrap();
-    team.net.run_for(5_000);
     assert_eq!(team.net.groups(SHOP).find("prices"), Some(successor));
 }
 

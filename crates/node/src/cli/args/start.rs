@@ -48,7 +48,7 @@ pub(in crate::cli) struct Start {
     pub(in crate::cli) url: Option<String>,
     /// This node's name, for the nodes that it invites and for the one that admits it
     ///
-    /// A team grants it at the first join, if it is free. Later, only the owner's `member rename` changes it there.
+    /// A team grants it at the first join, if it is free. Later, only an administrator's `member rename` changes it there.
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) name: Option<String>,
     /// How long to wait for the link to the ticket's node; 0 does not wait
