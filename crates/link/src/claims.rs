@@ -79,7 +79,7 @@ impl Links {
         let _slot = HandshakeSlot::begin(&self.shared, Direction::Inbound(source))?;
         let offer = self.signing().verify_offer(offer, None)?;
         let peer = offer.signer();
-        let shown = extract(offer.sdp());
+        let shown = credential_of(&offer);
         let is_issuer = (self.membership().zip(shown.as_ref()))
             .is_some_and(|(membership, shown)| membership.is_issuer_for(peer, shown));
         if peer != from && !is_issuer {
@@ -120,7 +120,7 @@ impl Links {
     ) -> Result<Shown, LinkError> {
         let peer = offer.signer();
         let unchanged = Shown {
-            credential: extract(offer.sdp()),
+            credential: credential_of(offer),
             admission: None,
         };
         let (Some(membership), Some(shown), Some(source)) =
@@ -192,4 +192,11 @@ impl Links {
     fn membership(&self) -> Option<Arc<Membership>> {
         self.gate()?.current()
     }
+}
+
+/// The credential in an offer, with the key that has signed it.
+fn credential_of(offer: &Verified<Offer>) -> Option<Credential> {
+    let mut credential = extract(offer.sdp())?;
+    credential.key = Some(Box::new(offer.account().clone()));
+    Some(credential)
 }

@@ -1,7 +1,7 @@
 //! What a node shows in an offer or answer to prove that it belongs to a private overlay.
 
 use super::{Charter, Claim, VERSION, sign};
-use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
+use crate::identity::{AccountKey, Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::ids::Did;
 use crate::wire::cbor::record;
 use crate::wire::word;
@@ -61,6 +61,8 @@ record! {
         pub charter: Charter [skip],
         /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
         pub name: Option<String> [skip],
+        /// The sender's public key, which a receiver takes from the signature of the description.
+        pub key: Option<Box<AccountKey>> [skip],
     }
 }
 
@@ -73,6 +75,7 @@ impl Credential {
             claim: None,
             grant: None,
             name: None,
+            key: None,
             charter: Charter::default(),
         }
     }

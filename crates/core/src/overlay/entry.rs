@@ -16,11 +16,14 @@ pub const TAGS_MAX: usize = 16;
 /// The most present and withdrawn tags of a signed entry.
 const TAG_MARKS_MAX: usize = 2 * TAGS_MAX;
 
+/// The most former names of an entry. Beyond that, only the nodes that saw a name remember it.
+const FORMER_SHAPES_MAX: usize = 16;
+
 const KEY_MAX_BYTES: usize = 64;
 
 /// The items of an entry that has only a name and a key, and of any other.
 const SHORT_ITEMS: usize = 6;
-const LONG_ITEMS: usize = 11;
+const LONG_ITEMS: usize = 12;
 
 record! {
     /// `[tag, at_ms, is_withdrawn]`: the latest change of one tag.
@@ -47,8 +50,8 @@ record! {
     }
 }
 
-/// `[account, name, shape, changed_ms, since_ms, key, is_ordered, enrolment, closed_ms, floor_ms, tags]`. The array
-/// ends after the key if the rest is empty.
+/// `[account, name, shape, changed_ms, since_ms, key, is_ordered, enrolment, closed_ms, floor_ms, tags, former shapes]`.
+/// The array ends after the key if the rest is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NameEntry {
@@ -74,6 +77,8 @@ pub struct NameEntry {
     floor_ms: u64,
     /// Ascending by tag.
     marks: Vec<TagMark>,
+    /// The shapes of the names that it has had, ascending.
+    former_shapes: Vec<u64>,
 }
 
 impl NameEntry {
@@ -91,6 +96,7 @@ impl NameEntry {
             closed_ms: 0,
             floor_ms: 0,
             marks: Vec::new(),
+            former_shapes: Vec::new(),
         }
     }
 
@@ -115,6 +121,28 @@ impl NameEntry {
     /// Whether the entry records a change of this tag.
     pub fn has_marked(&self, tag: &str) -> bool {
         self.marks.iter().any(|mark| mark.tag == tag)
+    }
+
+    /// The shapes of the names that the member has had.
+    pub fn former_shapes(&self) -> &[u64] {
+        &self.former_shapes
+    }
+
+    /// Takes the name away, and remembers its shape. The caller dates the change.
+    pub fn retire_name(&mut self) {
+        let shape = std::mem::take(&mut self.shape);
+        if !std::mem::take(&mut self.name).is_empty() {
+            self.add_former_shapes(&[shape]);
+        }
+    }
+
+    /// Returns whether any is new. Keeping the least ones makes the result independent of the order.
+    fn add_former_shapes(&mut self, shapes: &[u64]) -> bool {
+        let mut all = [self.former_shapes.as_slice(), shapes].concat();
+        all.sort_unstable();
+        all.dedup();
+        all.truncate(FORMER_SHAPES_MAX);
+        std::mem::replace(&mut self.former_shapes, all) != self.former_shapes
     }
 
     /// Takes what is newer in another entry of the same account. Returns whether there was any.
@@ -150,7 +178,8 @@ impl NameEntry {
         }
         self.enrolment = self.enrolment.max(other.enrolment);
         self.closed_ms = self.closed_ms.max(other.closed_ms);
-        has_name || has_tags || has_rest
+        let has_shapes = self.add_former_shapes(&other.former_shapes);
+        has_name || has_tags || has_shapes || has_rest
     }
 
     /// The entry as it can be signed: no date is after `latest_ms`, and the oldest withdrawals that do not fit are
@@ -202,7 +231,8 @@ impl NameEntry {
             && self.enrolment == Enrolment::default()
             && self.closed_ms == 0
             && self.floor_ms == 0
-            && self.marks.is_empty();
+            && self.marks.is_empty()
+            && self.former_shapes.is_empty();
         if is_short { SHORT_ITEMS } else { LONG_ITEMS }
     }
 }
@@ -216,7 +246,7 @@ impl Encode for NameEntry {
         if self.items() == LONG_ITEMS {
             writer.boolean(self.is_ordered).value(&self.enrolment);
             writer.uint(self.closed_ms).uint(self.floor_ms);
-            writer.list(&self.marks);
+            writer.list(&self.marks).list(&self.former_shapes);
         }
     }
 }
@@ -237,10 +267,12 @@ impl<'a> Decode<'a> for NameEntry {
             entry.closed_ms = reader.uint()?;
             entry.floor_ms = reader.uint()?;
             entry.marks = reader.list(TAG_MARKS_MAX)?;
+            entry.former_shapes = reader.list(FORMER_SHAPES_MAX)?;
         }
         let is_valid = items == entry.items()
             && entry.name.len() <= NAME_MAX_BYTES
             && entry.key.len() <= KEY_MAX_BYTES
+            && entry.former_shapes.is_sorted_by(|one, next| one < next)
             && entry.marks.is_sorted_by(|one, next| one.tag < next.tag);
         is_valid.then_some(entry).ok_or(invalid)
     }

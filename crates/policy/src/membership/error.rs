@@ -285,4 +285,9 @@ pub enum MembershipError {
                 member rename MEMBER NAME`"]
     #[error("{0} has no name in the team's directory, so there is none to hand on")]
     Unlisted(Did),
+    /// A confined node has only a part of the directory. As the owner, it would erase the other members' names and tags.
+    #[code("overlay/confined", Usage)]
+    #[remedy = "run `overlane member recover FILE` on a member that is not confined"]
+    #[error("this node is confined, so it cannot become the owner")]
+    Confined,
 }

@@ -180,6 +180,9 @@ impl Membership {
         if self.is_owner() {
             return Err(MembershipError::AlreadyOwner);
         }
+        if self.confines(self.account) {
+            return Err(MembershipError::Confined);
+        }
         if self.roster.entries().next().is_none() {
             return Err(Denied::NotMember(self.account).into());
         }

@@ -51,6 +51,11 @@ impl IssuedInvitation {
         InvitationId::of(&self.key)
     }
 
+    /// Whether it gives a name or tags.
+    pub(super) fn is_labelled(&self) -> bool {
+        self.name.is_some() || !self.tags.is_empty()
+    }
+
     fn new(key: [u8; 32], issued_ms: u64, expires_ms: u64, uses: u32) -> Self {
         Self {
             key,

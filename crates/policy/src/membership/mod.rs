@@ -50,7 +50,7 @@ pub use gossip::Gossip;
 use invitations::Invitations;
 pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation};
 #[doc(hidden)]
-pub use names::{NAME_MAX_CHARS, NameGossip, folded_name, is_name, is_publishable};
+pub use names::{FORMER_SUFFIX, NAME_MAX_CHARS, NameGossip, folded_name, is_name, is_publishable};
 pub use names::{NAME_PINS_MAX, Name, PublishedName, PublishedNames};
 pub use protocols::{OtherProtocol, UPGRADE_REQUIRED};
 pub use removals::Removals;
@@ -332,6 +332,17 @@ impl Membership {
         let issued = issued.cloned();
         let listed = match (self.check(peer), issued) {
             (Ok(()), None) => Ok(()),
+            // A member that has left is still listed, and joins again without a pass.
+            (Ok(()), Some(issued))
+                if credential.pass.is_none()
+                    && issued.is_labelled()
+                    && !issued.admitted.contains(&peer)
+                    && issued.check(now_ms).is_ok() =>
+            {
+                let used = self.invitations.find(issued.id());
+                used.map_err(|_| Denied::Unavailable)?.admitted.push(peer);
+                self.enrol(peer, credential, &issued, chosen, signer, now_ms)
+            }
             (Ok(()), Some(issued)) => {
                 self.enrol_again(peer, &issued, credential.pass.is_some(), signer, now_ms)
             }
@@ -350,7 +361,7 @@ impl Membership {
                 }
                 issued.check(now_ms)?;
                 self.admit(peer, issued.id(), signer, now_ms)?;
-                self.enrol(peer, &issued, chosen, signer, now_ms)
+                self.enrol(peer, credential, &issued, chosen, signer, now_ms)
             }
         };
         listed.map_err(|_| Denied::Unavailable)?;

@@ -125,7 +125,7 @@ fn law_a_single_use_invitation_survives_restarts() {
     assert!(ann.state.is_admitted() && ann.state.credential().claim.is_none());
     assert_eq!(owner.state.invitations()[0].admitted, [ann.did()]);
     assert_eq!(ben.dial(&mut ann), Err(Denied::NotMember(ben.did())));
-    assert_eq!(ann.dial(&mut ben), Err(Denied::NotMember(ben.did())));
+    assert_eq!(ann.dial(&mut ben), Err(Denied::IssuerOffline(owner.did())));
 }
 
 #[test]
@@ -311,8 +311,8 @@ fn a_damaged_or_newer_file_is_refused() {
         assert!(Membership::from_bytes(&bytes[..at]).is_err());
     }
     let mut newer = bytes[..bytes.len() - 32].to_vec();
-    assert_eq!(newer[..2], [0x8f, 5]);
-    newer[1] = 6;
+    assert_eq!(newer[..2], [0x90, 6]);
+    newer[1] = 7;
     newer.extend(*blake3::hash(&newer).as_bytes());
     let error = Membership::from_bytes(&newer).unwrap_err().to_string();
     assert!(error.contains("upgrade"), "{error}");

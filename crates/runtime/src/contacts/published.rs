@@ -9,13 +9,10 @@ use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 use overlane_home::contacts::composed;
 use overlane_home::{HomeDir, HomeError};
-use overlane_peer::membership::folded_name;
+use overlane_peer::membership::{FORMER_SUFFIX, folded_name};
 
 use super::{ContactError, ContactList, Contacts, Identifier, NAME_MAX_CHARS, file, valid_name};
 use crate::membership::Membership;
-
-/// After a name, it stands for the account that had the name before, whose backlog can thus be found.
-const FORMER_SUFFIX: &str = "-old";
 
 impl ContactList {
     pub(crate) fn membership(&self) -> Option<Arc<Membership>> {

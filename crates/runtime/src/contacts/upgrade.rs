@@ -138,23 +138,37 @@ impl ContactList {
             .collect()
     }
 
-    /// Hands the names of a team's old tickets to `membership`, because its owner would have published them.
+    /// Lets the old tickets of an owner that published its guests' names go on doing so. Their tags stay local.
     pub(crate) fn label_old_tickets(&self, membership: &mut Membership, now_ms: u64) {
-        for (id, name) in &self.inherited.guests {
-            if let Some(issued) = invitation(membership, id)
-                && !issued.is_private
-                && issued.name.is_none()
-                && issued.admitted.is_empty()
-            {
-                // A name that is not available stays local.
-                let _ = membership.label_invitation(
-                    issued.id(),
-                    Some(Name::new(name)),
-                    Vec::new(),
-                    now_ms,
-                );
+        for issued in membership.invitations().to_vec() {
+            if issued.is_private && membership.is_owner() {
+                let name = self.local_terms(issued.id()).0.map(Name::new);
+                // A ticket whose name is not available stays private.
+                let _ = membership.label_invitation(issued.id(), name, Vec::new(), now_ms);
             }
         }
+    }
+
+    /// Closes the shared tickets with local tags that have admitted `account`.
+    pub(crate) fn close_old_tickets(&self, membership: &mut Membership, account: Did) {
+        for issued in membership.invitations().to_vec() {
+            if issued.is_shared
+                && issued.admitted.contains(&account)
+                && !self.local_terms(issued.id()).1.is_empty()
+            {
+                // It is on record, so this cannot fail.
+                let _ = membership.end_revived(issued.id());
+            }
+        }
+    }
+
+    /// Whether only this node knows another member or a guest by this name, or by one that looks like it.
+    pub(crate) fn reserves(&self, name: &Name, newcomer: Did, membership: &Membership) -> bool {
+        let mut members = self.unpublished(membership);
+        members.retain(|member| *member != newcomer);
+        let names = members.iter().filter_map(|member| self.name(*member));
+        let mut names = names.chain(self.inherited.guests.values().map(String::as_str));
+        names.any(|reserved| name.is_like(&Name::new(reserved)))
     }
 
     fn reconcile(&mut self, membership: &Membership) {

@@ -65,12 +65,14 @@ impl Administration {
 
     /// At the owner, makes an administrator an ordinary member again.
     pub async fn dismiss(&self, account: Did) -> Result<(), NodeError> {
+        self.await_changes_of(account).await;
         self.edit(move |it, signer, now_ms| it.dismiss(account, signer, now_ms))
             .await
     }
 
     /// As [`Members::remove`], but the invitation that admitted it stays valid for other accounts.
     pub async fn remove_keeping_invitation(&self, account: Did) -> Result<(), NodeError> {
+        self.await_changes_of(account).await;
         self.edit(move |membership, signer, now_ms| {
             membership.remove_keeping_invitation(account, signer, now_ms)
         })
@@ -158,6 +160,13 @@ impl Administration {
     /// The members that cannot follow these changes, among those that linked since the node started.
     pub fn mismatches(&self) -> Vec<(Did, Mismatch)> {
         self.registrar.gate().mismatches()
+    }
+
+    /// A dismissal ends the changes to the directory that the owner lacks, so it first gets those that its server has.
+    pub(super) async fn await_changes_of(&self, account: Did) {
+        if self.registrar.gate().governs(account) {
+            self.waits.ready().await;
+        }
     }
 
     pub(super) async fn edit(&self, change: impl Change) -> Result<(), NodeError> {

@@ -393,8 +393,15 @@ impl Members {
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn remove(&self, account: Did) -> Result<(), NodeError> {
+        let contacts = self.0.contacts().list();
+        self.administration().await_changes_of(account).await;
         self.administration()
-            .edit(move |membership, signer, now_ms| membership.remove(account, signer, now_ms))
+            .edit(move |membership, signer, now_ms| {
+                if membership.check(account).is_ok() {
+                    contacts.close_old_tickets(membership, account);
+                }
+                membership.remove(account, signer, now_ms)
+            })
             .await?;
         self.warn_of_open_invitations(account);
         Ok(())

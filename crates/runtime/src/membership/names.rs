@@ -1,8 +1,6 @@
 //! Changes the team's directory, and keeps it complete.
 
 use std::collections::BTreeMap;
-
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use overlane_core::Did;
@@ -117,6 +115,7 @@ impl Members {
         let team = self.0.membership().ok_or(MembershipError::NotPrivate)?;
         let entry = team.names().entry(member);
         let entry = entry.ok_or(MembershipError::Unlisted(member))?;
+        let contacts = self.0.contacts().list();
         let options = options.confined(entry.enrolment.is_confined);
         // The removal makes this node forget the rules that the member has signed.
         let for_tags = self.0.inspect().tag_groups().await.unwrap_or_default();
@@ -125,6 +124,9 @@ impl Members {
         let invitation = self
             .0
             .issue(&options, move |team, invitation, signer, now_ms| {
+                if !keeps_invitation {
+                    contacts.close_old_tickets(team, member);
+                }
                 team.replace(member, invitation, keeps_invitation, signer, now_ms)
             });
         let invitation = invitation.await?;
@@ -297,16 +299,7 @@ impl Registrar {
     /// Returns whether the key of every linked member is published. One is known soon after its link opens.
     async fn complete_directory(&self, driver: &WeakDriver) -> Result<bool, NodeError> {
         let team = self.gate().current().ok_or(MembershipError::NotPrivate)?;
-        // An administrator leaves the guests of others to them and the owner, so that few pages are signed.
-        let mut keyless = if team.is_owner() {
-            Vec::from_iter(team.roster().entries().map(|(did, _)| did))
-        } else {
-            Vec::from_iter(
-                team.invitations()
-                    .iter()
-                    .flat_map(|issued| issued.admitted.clone()),
-            )
-        };
+        let mut keyless = Vec::from_iter(team.roster().entries().map(|(did, _)| did));
         keyless.retain(|&did| {
             team.check(did).is_ok()
                 && team

@@ -17,6 +17,7 @@ use overlane_core::overlay::{
     Charter, Credential, Invitation, InvitationId, SignedNames, SignedRoster,
 };
 use overlane_core::{Coded, Did};
+use overlane_home::HomeDir;
 use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::{Gate, OtherProtocol};
@@ -32,7 +33,7 @@ use super::{
     Choice, Denied, IssuedInvitation, Membership, MembershipError, MembershipStore, Name,
     OverlaySettings, at_start,
 };
-use crate::contacts::{Contacts, name_inviter, valid_name};
+use crate::contacts::{ContactList, Contacts, name_inviter, valid_name};
 use crate::runtime::{Clock, Identity, WeakDriver};
 
 /// The delay before a failed save is retried.
@@ -146,10 +147,16 @@ impl Registrar {
                 if disk.store.as_ref().is_some_and(|store| store.is_confined()) {
                     membership.confine();
                 }
-                shared
+                if shared
                     .contacts
-                    .list()
-                    .label_old_tickets(&mut membership, Clock::wall_ms());
+                    .home()
+                    .is_some_and(HomeDir::has_published_guests)
+                {
+                    shared
+                        .contacts
+                        .list()
+                        .label_old_tickets(&mut membership, Clock::wall_ms());
+                }
                 disk.invitations = invitations_of(&membership);
                 if saved.as_ref() != Some(&membership) {
                     disk.save(&membership)?;
@@ -364,7 +371,7 @@ impl Registrar {
         credential: Option<Credential>,
     ) -> Result<Credential, Denied> {
         let current = self.gate().current();
-        let judge = judging(peer, credential.clone());
+        let judge = judging(peer, credential.clone(), self.contacts().list());
         if let (answer, None) = self.0.attempt(current.as_deref(), judge).map_err(denial)? {
             return Ok(answer);
         }
@@ -464,7 +471,7 @@ impl Shared {
         let answers = self.commit(disk, |current| {
             let (mut answers, mut next) = (Vec::new(), None);
             for offer in &offers {
-                let judge = judging(offer.peer, offer.credential.clone());
+                let judge = judging(offer.peer, offer.credential.clone(), self.contacts.list());
                 let judged = self.attempt(next.as_ref().or(current), judge);
                 answers.push(judged.map_err(denial).map(|(answer, changed)| {
                     next = changed.or(next.take());
@@ -550,7 +557,8 @@ impl Admission for Registrar {
         let judged = if current.is_owner() || current.is_admin() {
             self.decide_offer(peer, credential).await
         } else {
-            self.adopt(judging(peer, credential)).await
+            self.adopt(judging(peer, credential, self.contacts().list()))
+                .await
         };
         let answer = judged.inspect_err(|denied| {
             self.0.refused_nodes.lock().note(RefusedNode {
@@ -640,15 +648,18 @@ fn invitations_of(membership: &Membership) -> HashSet<InvitationId> {
 fn judging(
     peer: Did,
     credential: Option<Credential>,
+    contacts: Arc<ContactList>,
 ) -> impl FnOnce(&mut Membership, &Signer) -> Result<Credential, MembershipError> + Send {
     move |membership, signer| {
         // Only a claim can need the name, whose shape takes time to compute.
         let joining = credential.as_ref().filter(|shown| shown.claim.is_some());
         let name = joining.and_then(|shown| valid_name(shown.name.as_deref()?).ok());
+        let name = name.as_deref().map(Name::new);
+        let name = name.filter(|name| !contacts.reserves(name, peer, membership));
         Ok(membership.accept_offer(
             peer,
             credential.as_ref(),
-            name.as_deref().map(Name::new).as_ref(),
+            name.as_ref(),
             signer,
             Clock::wall_ms(),
         )?)

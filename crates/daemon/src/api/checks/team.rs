@@ -42,11 +42,14 @@ fn as_admin(command: &str, facts: &Facts, team: &Membership) -> String {
 fn unusable(held: &PublishedName, facts: &Facts, team: &Membership) -> Option<Step> {
     let PublishedName { name, account, .. } = held;
     if let Some(rival) = held.rival {
-        return Some(warning(
-            format!("the name {name} is given to {account} and to {rival}"),
-            "two administrators gave it at the same time, so it leads to neither",
-            as_admin(&format!("member rename {rival} NAME"), facts, team),
-        ));
+        return Some(
+            warning(
+                format!("the name {name} is given to {account} and to {rival}"),
+                "two administrators gave it at the same time, so it leads to neither",
+                as_admin(&format!("member rename {rival} NAME"), facts, team),
+            )
+            .in_brief(format!("two members have the name {name}")),
+        );
     }
     facts.contacts.moved_name(*account)?;
     Some(warning(
@@ -72,6 +75,7 @@ fn unpublished(local: &[Did], facts: &Facts) -> Option<Step> {
                 facts.overlane
             ),
         )
+        .in_brief("losing this node would lose its members' names and tags; `{overlane} member import` publishes them".to_owned())
     })
 }
 

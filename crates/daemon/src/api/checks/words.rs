@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use overlane_core::Did;
 use overlane_core::catalogue::Entry;
 use overlane_runtime::contacts::ContactList;
 

@@ -13,7 +13,7 @@ use crate::api::error::ApiError;
 use crate::api::extract::{Answer, Period, bad_request};
 use crate::api::live::{NAMESPACE_DEFAULT, Reading, read_body, silence, stream_messages};
 use crate::api::send_buffer::Shrink;
-use crate::api::state::{Daemon, Shared, stopped};
+use crate::api::state::{Shared, stopped};
 use crate::api::streams::{accepts_events, heartbeat_interval, line, lines, server_sent};
 
 /// The node has taken a live message for a group. That does not prove its delivery.

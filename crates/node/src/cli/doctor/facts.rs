@@ -9,7 +9,7 @@ use overlane_node::home::Home;
 use super::failed;
 use crate::cli::output::{Failure, Output, names};
 use crate::cli::request::send;
-use crate::cli::{depths, members, team};
+use crate::cli::{depths, members};
 
 pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let call = op::LIST_CHECKS.call().param("command", &output.overlane);

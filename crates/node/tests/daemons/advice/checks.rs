@@ -58,7 +58,6 @@ const FOLLOWED: &[(&str, &str)] = &[
         "lost",
         "cli_a_message_that_a_restore_has_lost_is_repeated_under_its_id",
     ),
-    ("names", "cli_a_contested_name_is_confirmed"),
     ("outbox", "cli_full_queues_are_drained_as_advised"),
     ("overlay", "cli_a_removal_is_completed_or_undone_as_advised"),
     (
@@ -106,10 +105,6 @@ const FOLLOWED: &[(&str, &str)] = &[
     (
         "suspension",
         "cli_the_review_after_a_restore_takes_back_each_kind_of_access",
-    ),
-    (
-        "tags",
-        "cli_a_restored_owner_regains_its_tags_and_its_shared_ticket",
     ),
     (
         "team",

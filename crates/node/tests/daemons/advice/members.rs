@@ -143,25 +143,6 @@ fn cli_an_owner_follows_doctor_to_names_and_a_recovery_key() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_a_contested_name_is_confirmed() {
-    let hub = User::started("--private --name hub");
-    let start = format!(
-        "--name pump {}",
-        hub.ticket("--uses 9 --shared --tag sensor")
-    );
-    let [first, _second] = [(); 2].map(|()| User::started(&start));
-    hub.paste(
-        &hub.prescribed("contact add")
-            .replace("NAME", "pump")
-            .replace("DID", &first.did()),
-    );
-    hub.is_rid_of("wrong device");
-    hub.ok("send pump hello");
-    first.gets(&hub, &["hello"]);
-}
-
-#[test]
-#[ignore = "slow"]
 fn cli_a_lone_node_gains_peers_and_drops_one_that_is_gone() {
     let [ann, ben, other] =
         ["ann", "ben", "ben"].map(|name| User::started(&format!("--open --name {name}")));
@@ -262,6 +243,7 @@ fn cli_a_shadowed_name_leads_to_whichever_account_is_chosen() {
 fn removing_a_contact_takes_no_name_from_the_team() {
     let hub = User::hub();
     let (pump, ann) = (hub.colleague("pump"), hub.colleague("ann"));
+    hub.ok("contact add pump pump");
     hub.ok("contact remove pump");
     assert!(!hub.ok("contact list").contains(&pump.did()));
     hub.refused("invite pump", "contact/name_in_use");

@@ -5,9 +5,11 @@
 use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::ordered::OrderedMap;
-use overlane_core::overlay::{Enrolment, Invitation, InvitationId, NameEntry, TAGS_MAX};
+use overlane_core::overlay::{
+    Credential, Enrolment, Invitation, InvitationId, NameEntry, TAGS_MAX,
+};
 
-use super::{Name, is_publishable};
+use super::{FORMER_SUFFIX, Name, is_publishable};
 use crate::membership::{IssuedInvitation, Membership, MembershipError};
 
 impl Membership {
@@ -243,6 +245,7 @@ impl Membership {
     pub(in crate::membership) fn enrol(
         &mut self,
         account: Did,
+        offer: &Credential,
         issued: &IssuedInvitation,
         chosen: Option<&Name>,
         signer: &Signer,
@@ -252,6 +255,10 @@ impl Membership {
         let at_ms = issued.issued_ms;
         let mut entry = self.entry_of(account, now_ms);
         entry.enrolment = self.enrolment(issued, &entry);
+        // After a forwarded claim, this node may never have a link from which to learn the key.
+        if let Some(key) = offer.key.as_ref().filter(|key| key.did() == account) {
+            entry.key = key.to_protobuf().to_vec();
+        }
         for tag in Vec::from_iter(entry.tags().map(str::to_owned)) {
             entry.set_tag(&tag, false, at_ms);
         }
@@ -261,6 +268,14 @@ impl Membership {
         let is_available = |name: &&Name| self.check_available(name, Some(account), now_ms).is_ok();
         let is_unused = |name: &&Name| {
             let mut pins = self.names.pins.values();
+            let others = self
+                .names
+                .entries()
+                .filter(|other| other.account != account);
+            let mut former = others.flat_map(NameEntry::former_shapes);
+            if name.text.ends_with(FORMER_SUFFIX) || former.any(|&shape| name.has_shape(shape)) {
+                return false;
+            }
             self.namesakes(name).all(|other| other.account == account)
                 && !pins.any(|pin| pin.account != account && name.resembles(&pin.name, pin.shape))
         };
@@ -269,7 +284,14 @@ impl Membership {
         } else {
             None
         };
-        if let Some(name) = promised.filter(is_available) {
+        // A newcomer that another administrator has admitted meanwhile cannot keep a promised name.
+        let is_kept = |name: &&Name| {
+            let mut others = self
+                .namesakes(name)
+                .filter(|other| other.account != account);
+            !others.any(|other| other.is_ordered && self.check(other.account).is_ok())
+        };
+        if let Some(name) = promised.filter(is_kept) {
             return self.sign_named(entry, name, true, at_ms, signer, now_ms);
         }
         // Another administrator may have given the promised name away.
@@ -360,12 +382,11 @@ impl Membership {
     }
 
     fn enrolment(&self, issued: &IssuedInvitation, entry: &NameEntry) -> Enrolment {
-        let is_labelled = issued.name.is_some() || !issued.tags.is_empty();
         let known_ms = entry.enrolment.at_ms.max(entry.closed_ms);
         Enrolment {
             at_ms: issued.issued_ms.max(known_ms.saturating_add(1)),
             is_confined: issued.is_confining,
-            inviter: is_labelled.then_some(self.account),
+            inviter: issued.is_labelled().then_some(self.account),
             ticket: issued.is_shared.then(|| issued.id()),
         }
     }
@@ -401,6 +422,7 @@ impl Membership {
         now_ms: u64,
     ) -> Result<(), MembershipError> {
         let account = entry.account;
+        entry.retire_name();
         entry.name.clone_from(&name.text);
         entry.shape = name.shape;
         entry.is_ordered = is_ordered;
@@ -413,8 +435,7 @@ impl Membership {
             .filter(|former| former.account != account)
         {
             let mut withdrawn = former.clone();
-            withdrawn.name.clear();
-            withdrawn.shape = 0;
+            withdrawn.retire_name();
             withdrawn.changed_ms = former.changed_ms.saturating_add(1);
             entries.push(withdrawn);
         }

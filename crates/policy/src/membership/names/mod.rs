@@ -28,7 +28,7 @@ use overlane_core::overlay::{
 use overlane_core::wire::cbor::{CborError, Reader, Writer, record};
 
 pub use gossip::NameGossip;
-pub use name::{NAME_MAX_CHARS, Name, folded_name, is_name, is_publishable};
+pub use name::{FORMER_SUFFIX, NAME_MAX_CHARS, Name, folded_name, is_name, is_publishable};
 use pages::Pages;
 
 use super::Membership;
@@ -414,13 +414,12 @@ impl Membership {
         }
     }
 
-    /// Keeps the promises of the releases before the directory: moves needed consent, and only an owner with
-    /// published names published those of its guests.
+    /// Keeps the promises of the releases before the directory: moves needed consent, and guests' names were private
+    /// unless a setting said otherwise.
     pub(super) fn migrate_names(&mut self) {
         let is_owner = self.is_owner();
-        let was_publishing = is_owner && self.names.pages.ids().next().is_some();
         for issued in &mut self.invitations.0 {
-            issued.is_private = !was_publishing;
+            issued.is_private = true;
         }
         Arc::make_mut(&mut self.names).needs_consent = !is_owner;
     }

@@ -8,6 +8,9 @@ use unicode_normalization::char::is_combining_mark;
 /// The longest name.
 pub const NAME_MAX_CHARS: usize = 32;
 
+/// After a name, it stands for the account that had the name before, whose backlog can thus be found.
+pub const FORMER_SUFFIX: &str = "-old";
+
 /// A name of this many hexadecimal digits could be the start of a DID.
 const PREFIX_MIN_DIGITS: usize = 4;
 
@@ -46,6 +49,15 @@ impl Name {
         &self.text
     }
 
+    /// Whether it is `other`, or looks like it.
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.resembles(&other.text, other.shape)
+    }
+
+    pub(super) fn has_shape(&self, shape: u64) -> bool {
+        [self.shape, self.written_shape].contains(&shape)
+    }
+
     /// A name such as `sensor-3fa85f64`.
     pub(super) fn generated(stem: &str, account: Did) -> Self {
         let stem = String::from_iter(stem.chars().take(NAME_MAX_CHARS - 1 - GENERATED_DIGITS));
@@ -59,7 +71,7 @@ impl Name {
 
     /// Whether it is the name with this text and shape, or looks like it.
     pub(super) fn resembles(&self, text: &str, shape: u64) -> bool {
-        !text.is_empty() && (self.text == text || [self.shape, self.written_shape].contains(&shape))
+        !text.is_empty() && (self.text == text || self.has_shape(shape))
     }
 }
 

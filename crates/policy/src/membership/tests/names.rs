@@ -265,6 +265,52 @@ fn law_members_follow_a_replacement_and_no_newcomer_takes_a_former_name() {
 }
 
 #[test]
+fn law_no_newcomer_keeps_a_promised_name_or_gets_one_that_its_issuer_never_saw() {
+    let mut owner = Party::owner(1);
+    let till = owner.admit(2);
+    owner.name(&till, "shop1");
+    owner.name(&till, "shop9");
+    let mut admin = owner.appoint_new(3);
+    let promise = owner.labelled(owner.ticket(1), Some("payroll"), &[]);
+    let open = admin.invite(2, 9);
+    for (seed, name) in [(4, "shop1"), (5, "shop9-old")] {
+        let newcomer = admin.welcome(seed, &open, Some(name));
+        assert_eq!(admin.state.name_of(newcomer.did()), None);
+    }
+    admin.welcome(6, &open, Some("payroll"));
+    owner.learn(&admin);
+    let invited = owner.welcome(7, &promise, None);
+    admin.learn(&owner);
+    assert_eq!(admin.finds("payroll"), Some(invited.did()));
+
+    // A member that has left and joins again gets what its new ticket gives.
+    let ticket = owner.labelled(owner.ticket(8), Some("shop7"), &["shop"]);
+    owner.welcome(2, &ticket, None);
+    assert_eq!(owner.finds("shop7"), Some(till.did()));
+    assert_eq!(owner.tags(&till), ["shop"]);
+}
+
+#[test]
+fn a_confined_member_cannot_take_over_and_an_offer_publishes_its_key() {
+    let mut owner = Party::owner(1);
+    let key = RecoveryKey::from_seed(Zeroizing::new([9; 32]));
+    owner
+        .state
+        .set_recovery_key(key.anchor(), &owner.signer)
+        .unwrap();
+    let ticket = owner.labelled(owner.ticket(1).confining(true), None, &[]);
+    let mut pump = Party::invited(2, &ticket);
+    let mut offer = pump.state.credential();
+    offer.key = Some(Box::new(pump.signer.delegation().account().clone()));
+    owner.offered(pump.did(), &offer, NOW_MS).unwrap();
+    assert_eq!(owner.state.names().key(pump.did()), offer.key.as_deref());
+    pump.dial(&mut owner).unwrap();
+    pump.learn(&owner);
+    let refused = pump.state.recover(&key, &pump.signer, NOW_MS);
+    assert_eq!(refused, Err(MembershipError::Confined));
+}
+
+#[test]
 fn law_a_removal_by_any_administrator_closes_a_tagged_shared_ticket() {
     for (tags, keeps_ticket, is_closed) in [
         (&["shop"][..], false, true),
@@ -437,7 +483,7 @@ fn stored(party: &Party, version: u64, ticket: &Invitation, pages: &[SignedNames
 }
 
 #[test]
-fn law_an_old_ticket_publishes_no_name_unless_its_owner_did() {
+fn law_an_old_ticket_publishes_no_name_until_it_is_labelled() {
     let mut owner = Party::owner(1);
     let ann = owner.admit(2);
     let ticket = owner.ticket(7);
@@ -465,6 +511,10 @@ fn law_an_old_ticket_publishes_no_name_unless_its_owner_did() {
         );
     }
     let mut team = stored(&owner, 5, &ticket, &[page]);
+    assert!(team.state.invitations()[0].is_private);
+    team.state
+        .label_invitation(ticket.id(), None, Vec::new(), NOW_MS)
+        .unwrap();
     let pump = team.welcome(3, &ticket, Some("pump"));
     assert_eq!(
         [team.finds("ann"), team.finds("pump")],
@@ -643,9 +693,10 @@ fn law_no_name_leads_to_an_account_that_no_administrator_chose() {
                 );
             }
         }
-        for index in (0..9).map(|index| index % 3) {
-            let source = nodes[index].clone();
-            nodes[(index + 1) % 3].learn(&source);
+        // A restored administrator merges its rosters only if it hears from each node itself.
+        for index in 0..27 {
+            let source = nodes[index / 3 % 3].clone();
+            nodes[index % 3].learn(&source);
         }
         let directory = |node: &Party| {
             let tags = Vec::from_iter(tills.iter().map(|till| node.tags(till).join(",")));

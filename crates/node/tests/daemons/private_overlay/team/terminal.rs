@@ -123,24 +123,24 @@ fn cli_the_hints_for_a_replaced_laptop_work_when_pasted() {
     old.stop();
     hub.ok(&["send", "cat", "from hub", "--wait", "0"]);
     ann.ok(&["send", "cat", "from ann", "--wait", "0"]);
-    let removed = hub.screen("member remove cat");
-    assert!(removed.contains("`member accept cat`"), "{removed}");
-    let new = Host::colleague(&hub.invite(&["cat"]), &[]);
-    ann.lists(&new, "moved_name", "cat");
+    let removed = hub.screen("member replace cat");
+    let mut words = removed.split_whitespace();
+    let ticket = words.find(|word| word.starts_with("invite:"));
+    let new = Host::colleague(ticket.expect(&removed), &[]);
+    ann.lists(&new, "published_name", "cat");
+    ann.prints(&["member", "list"], "cat ");
     let list = ann.screen("member list");
-    assert!(
-        list.contains("(was cat)") && list.contains("(now called cat)"),
-        "{list}"
-    );
+    assert!(list.contains("(was cat)"), "{list}");
 
-    let accepted = ann.screen("member accept cat");
+    let moved = "`overlane outbox move --from cat-old --to cat --unconfirmed`".to_owned();
     for (sender, shown, text) in [
         (&hub, removed.replace("NEW", "cat"), "from hub"),
-        (&ann, accepted, "from ann"),
+        (&ann, moved, "from ann"),
     ] {
         let hint = shown
             .split('`')
-            .find_map(|part| part.strip_prefix("overlane "));
+            .filter_map(|part| part.strip_prefix("overlane "))
+            .find(|hint| hint.starts_with("outbox move"));
         sender.screen(hint.expect(&shown));
         assert_eq!(
             new.ok(&["recv", "--count", "1", "--timeout", "60"])["text"],
