@@ -17,7 +17,7 @@ use overlane_runtime::streams::{Stream, StreamError};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::error::ApiError;
 use super::extract::{Answer, bad_request};
@@ -36,7 +36,7 @@ const ERROR: u8 = 2;
 /// From the daemon: both directions have ended, and the other node has all the data.
 const DONE: u8 = 3;
 
-/// How long a client gets to read the last frame.
+/// How long the connection stays open after its last frame.
 const LINGER: Duration = Duration::from_secs(2);
 
 type Connection = TokioIo<Upgraded>;
@@ -213,29 +213,28 @@ async fn serve(stream: Stream, connection: Upgraded) {
     };
     let ended = both(&stream, up, down).await;
     drop(stream);
-    let _ = timeout(LINGER, async {
-        match ended.map_err(io::Error::downcast::<StreamError>) {
-            Ok(()) => return writer.send(DONE, &[]).await,
-            Err(Ok(error)) => {
-                writer
-                    .send(ERROR, &serde_json::to_vec(&Refusal::of(&error))?)
-                    .await?
-            }
-            Err(Err(error)) => {
-                writer
-                    .send(
-                        ERROR,
-                        &serde_json::to_vec(&Refusal::of(&bad_request(error.to_string())))?,
-                    )
-                    .await?
-            }
-        }
-        // Closing with unread input would reset the connection, and the client could miss its error.
-        tokio::io::copy(&mut reader.0, &mut tokio::io::sink())
-            .await
-            .map(drop)
-    })
-    .await;
+    let refusal = ended
+        .err()
+        .map(|error| match error.downcast::<StreamError>() {
+            Ok(error) => Refusal::of(&error),
+            Err(error) => Refusal::of(&bad_request(error.to_string())),
+        });
+    let last = async {
+        let sent = match refusal {
+            Some(refusal) => writer.send(ERROR, &serde_json::to_vec(&refusal)?).await,
+            None => writer.send(DONE, &[]).await,
+        };
+        // Closing with unread input would reset the connection, and the client could miss that frame.
+        sleep(LINGER).await;
+        sent
+    };
+    let mut sink = tokio::io::sink();
+    // The client may read slowly, or write before it reads. It closes once it has the last frame.
+    tokio::select! {
+        biased;
+        _ = last => {}
+        _ = tokio::io::copy(&mut reader.0, &mut sink) => {}
+    }
 }
 
 /// Writes the client's data to the stream, up to and including its end.

@@ -171,7 +171,8 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
 }
 
 fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
-    const REVOKED: &str = "any files and objects that only members could use are revoked";
+    const REVOKED: &str =
+        "any files and objects that only members could use are revoked, and no port is exposed";
     let overlane = &output.overlane;
     let own = home.account_key()?.0.did();
     let owner = home

@@ -136,7 +136,14 @@ async fn join_standard_streams(client: &Client, args: &Connect) -> Result<(), Fa
 /// Passes the member's half-close on to the reader of standard output.
 fn close_stdout() -> io::Result<()> {
     #[cfg(unix)]
-    rustix::stdio::dup2_stdout(std::fs::File::options().write(true).open("/dev/null")?)?;
+    {
+        use std::os::fd::AsFd;
+        // A socket may be standard input too, and would stay open. On anything else this fails.
+        let socket =
+            std::os::unix::net::UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let _ = socket.shutdown(std::net::Shutdown::Write);
+        rustix::stdio::dup2_stdout(std::fs::File::options().write(true).open("/dev/null")?)?;
+    }
     Ok(())
 }
 

@@ -74,6 +74,7 @@ pub(super) struct Pipe {
     /// The time and `read` from which the reader's speed is measured.
     measured: (u64, u64),
     has_end: bool,
+    has_read_end: bool,
 
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -111,6 +112,7 @@ impl Pipe {
             credit_bytes: CREDIT_FIRST_BYTES,
             measured: (now_ms, 0),
             has_end: false,
+            has_read_end: false,
             reader: None,
             writer: None,
             watcher: None,
@@ -183,6 +185,10 @@ impl Pipe {
                 None => wait(&mut self.reader, context),
             };
         }
+        if self.unread.is_empty() {
+            self.has_read_end = true;
+            wake(&mut self.watcher);
+        }
         // Reading from memory cannot fail.
         let count = std::io::Read::read(&mut self.unread, buffer).unwrap_or(0);
         self.read += count as u64;
@@ -226,8 +232,10 @@ impl Pipe {
     }
 
     pub(super) fn poll_broken(&mut self, context: &Context<'_>) -> Poll<StreamError> {
+        // A direction that has arrived whole is read first. After that, only the other one can have failed.
+        let is_broken = !self.has_end || (self.has_read_end && self.ending != Ending::Acked);
         match &self.error {
-            Some(error) if !self.has_end => Poll::Ready(error.clone()),
+            Some(error) if is_broken => Poll::Ready(error.clone()),
             _ => wait(&mut self.watcher, context),
         }
     }

@@ -155,7 +155,7 @@ impl Stream {
         self.with_pipe(&mut self.port.lock(), |pipe| pipe.poll_shutdown(context))
     }
 
-    /// Ready once it is certain that reading will fail. It consumes nothing.
+    /// Ready once a direction has failed, unless the other has arrived whole and is still being read.
     pub fn poll_broken(&self, context: &Context<'_>) -> Poll<StreamError> {
         let broken = |pipe: &mut Pipe| pipe.poll_broken(context).map(Ok);
         let polled = self.with_pipe(&mut self.port.lock(), broken);
@@ -232,10 +232,7 @@ impl Listener {
     /// The number of its open streams.
     pub fn streams(&self) -> usize {
         let table = self.port.lock();
-        let entries = table
-            .streams
-            .values()
-            .filter(|entry| entry.session.is_some());
+        let entries = table.streams.values();
         let listeners = entries.filter_map(|entry| entry.admitted.as_ref());
         listeners.filter(|(id, _)| *id == self.id).count()
     }

@@ -21,8 +21,8 @@ pub(super) const WINDOW_MIN_BYTES: u64 = 2 * (FRAME_MIN_BYTES + OVERHEAD_BYTES);
 const WINDOW_FIRST_BYTES: u64 = 16 * 1024;
 const WINDOW_MAX_BYTES: u64 = 4 << 20;
 
-/// A shorter round would be lost in the resolution of the clock.
-const ROUND_MIN_MS: u64 = 10;
+/// A shorter round could lie within one pause of a busy machine or a radio, which would then look like a queue.
+const ROUND_MIN_MS: u64 = 100;
 
 /// The path is measured again after this long, and this many rounds.
 const DRAIN_EVERY_MS: u64 = 4_000;
@@ -45,6 +45,7 @@ pub(super) struct Sample {
 struct Round {
     began_ms: u64,
     acked_bytes: u64,
+    load_bytes: u64,
     quickest: Option<Sample>,
     longest_ms: u64,
 }
@@ -122,6 +123,7 @@ impl Window {
         }
         let round = &mut self.round;
         round.acked_bytes += sample.acked_bytes;
+        round.load_bytes = round.load_bytes.max(sample.load_bytes);
         round.longest_ms = round.longest_ms.max(trip_ms);
         let quickest = match round.quickest {
             Some(known) if known.round_trip_ms < trip_ms => known,
@@ -134,18 +136,25 @@ impl Window {
     }
 
     fn end_round(&mut self, base_ms: u64, quickest: Sample, now_ms: u64) {
-        let load_bytes = quickest.load_bytes;
         // A sender that leaves most of its window unused has not caused the delay, and has not shown room for more.
-        if !self.is_starting && 2 * load_bytes >= self.bytes {
+        // The round after a drain begins with an empty queue, whatever the window.
+        if !self.is_starting && self.rounds > 0 && 2 * self.round.load_bytes >= self.bytes {
             // A lane that repairs a lost packet delays what follows by about a round trip. A queue's delay is steady.
             let jitter_ms = (self.round.longest_ms - quickest.round_trip_ms).min(base_ms);
             let target_ms = base_ms + QUEUE_MS + jitter_ms / 2;
             // Two more frames allow for the time that a frame takes to cross each hop.
-            let fitting =
-                load_bytes * target_ms / quickest.round_trip_ms.max(1) + 2 * self.frame_bytes();
+            let fitting = quickest.load_bytes * target_ms / quickest.round_trip_ms.max(1)
+                + 2 * self.frame_bytes();
             // The samples are a round old, so a full step would overshoot.
             let next = (self.bytes + fitting.min(2 * self.bytes)) / 2;
-            self.bytes = next.clamp(WINDOW_MIN_BYTES, WINDOW_MAX_BYTES);
+            // If any frame has met no queue, the delay of the others came from pauses.
+            let is_unqueued = quickest.round_trip_ms <= base_ms + QUEUE_MS / 2;
+            let least = if is_unqueued {
+                self.bytes + self.bytes / 8
+            } else {
+                0
+            };
+            self.bytes = next.max(least).clamp(WINDOW_MIN_BYTES, WINDOW_MAX_BYTES);
         }
         self.is_starting |= self.round.longest_ms <= base_ms + QUEUE_MS / 2;
         self.rounds += 1;

@@ -164,7 +164,7 @@ impl Home {
     /// Takes a member's home out of its overlay, which leaves it closed, and returns the former owner. The node
     /// must be stopped. The owner can leave once it is the only member, which ends its invitations.
     ///
-    /// The files and objects that only members could use are revoked.
+    /// The files and objects that only members could use are revoked, and exposed ports are closed.
     ///
     /// # Errors
     /// The home is in use, is in no overlay, or owns an overlay that may have other members, or its reference store
@@ -185,6 +185,8 @@ impl Home {
         if !matches!(self.read_membership(), Ok(Some(saved)) if saved.is_alone()) {
             revoke_references(&home, own)?;
         }
+        // Their names, tags and administrators would mean those of the next team.
+        save_locally(&self.exposures_path(), None)?;
         if owner == own {
             self.drop_team_settings()?;
         }

@@ -22,8 +22,8 @@ pub struct Audience {
 }
 
 impl Audience {
-    /// Adds a member. A name in the team's directory follows an ordered replacement. A DID, or a name that only this
-    /// node's contacts have, stands for that one account.
+    /// Adds a member. A name in the team's directory follows an ordered replacement. A DID, or the name of one of
+    /// this node's contacts, stands for that one account.
     pub fn member(mut self, member: impl Into<String>) -> Self {
         self.members.push(member.into());
         self
@@ -69,9 +69,11 @@ impl Audience {
             }
             is_for_others |= !gate.governs(account);
             let team = gate.current();
+            // A contact pins its name to its account.
+            let is_pinned = node.contacts().list().named(text.trim()).is_some();
             let listed = team
                 .as_ref()
-                .filter(|team| team.account_named(text) == Some(account));
+                .filter(|team| !is_pinned && team.account_named(text) == Some(account));
             match listed.and_then(|team| team.name_of(account)) {
                 Some(name) => exposure.names.insert(name.to_owned()),
                 None => exposure.accounts.insert(account.to_string()),

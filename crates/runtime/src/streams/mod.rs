@@ -179,7 +179,7 @@ impl Stream {
         self.0.peer()
     }
 
-    /// Resolves once it is certain that reading will fail, even while nobody reads.
+    /// Resolves once the stream has failed and has nothing complete left to read, even while nobody reads or writes.
     #[doc(hidden)]
     pub async fn broken(&self) -> StreamError {
         poll_fn(|context| self.0.poll_broken(context)).await

@@ -1,6 +1,6 @@
 //! Joins a stream to another connection, so that a failure on one side is a failure on the other.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -73,12 +73,33 @@ async fn copy(
 pub(super) async fn to_socket(stream: Stream, mut socket: TcpStream) -> io::Result<()> {
     reset_on_close(&socket, true);
     socket.set_nodelay(true)?;
-    let (from_socket, mut to_socket) = socket.split();
+    let (mut from_socket, mut to_socket) = socket.split();
+    let up = async {
+        let copied = copy(&mut from_socket, &stream).await;
+        if matches!(copied, Err(Broken::Write(_))) {
+            // A target that cannot write may stop reading what the caller has completed.
+            let discarded = tokio::io::copy(&mut from_socket, &mut tokio::io::sink()).await;
+            discarded.map_err(Broken::Read)?;
+        }
+        copied
+    };
     let down = async {
-        copy(&stream, &mut to_socket).await?;
+        match copy(&stream, &mut to_socket).await {
+            // A socket reports its reset only once, so reads would now end as if in order. With these two kinds, an
+            // orderly end came first, or the reset is still there for a read to find.
+            Err(Broken::Write(error))
+                if !matches!(
+                    error.kind(),
+                    ErrorKind::BrokenPipe | ErrorKind::NotConnected
+                ) =>
+            {
+                return Err(Broken::Read(error));
+            }
+            copied => copied?,
+        }
         // A reset would now discard the bytes that the kernel has yet to send.
         reset_on_close(to_socket.as_ref(), false);
         Ok(())
     };
-    both(&stream, copy(from_socket, &stream), down).await
+    both(&stream, up, down).await
 }

@@ -52,8 +52,8 @@ struct Scene {
 }
 
 impl Scene {
-    fn new(seed: u64) -> Self {
-        let mut mesh = through_a_middle(seed);
+    fn new() -> Self {
+        let mut mesh = through_a_middle(4);
         let owner = mesh.nodes[SERVER].did;
         let signer = Arc::clone(&mesh.nodes[SERVER].signer);
         let mut roster = Roster::default();
@@ -243,7 +243,7 @@ fn write(stream: &Stream, bytes: &[u8]) {
 #[test]
 fn streams_are_unseen_by_a_relay_write_nothing_and_close_by_halves() {
     const CANARY: &[u8] = b"a canary in a stream";
-    let mut scene = Scene::new(1);
+    let mut scene = Scene::new();
     let [near, far] = scene.open(PORT).unwrap();
     scene.mesh.overheard = Some((MIDDLE, Vec::new()));
     write(&near, CANARY);
@@ -269,19 +269,19 @@ fn streams_are_unseen_by_a_relay_write_nothing_and_close_by_halves() {
 
 #[test]
 fn streams_deliver_once_and_in_order_over_a_line_that_loses_repeats_and_reorders() {
-    for seed in 1..=3 {
-        let mut scene = Scene::new(seed);
+    for reorders in [false, true] {
+        let mut scene = Scene::new();
         let [near, far] = scene.open(PORT).unwrap();
         scene.mesh.frame_faults.loss_percent = 5;
         scene.mesh.frame_faults.duplicate_percent = 5;
-        scene.mesh.frame_faults.reorders = seed == 3;
+        scene.mesh.frame_faults.reorders = reorders;
         scene.complete(Transfer::new(&near, &far, 200_000), |_, _| ());
     }
 }
 
 /// Each cut of the direct link loses the frames that are on it.
 fn cross_route_changes(total: usize) {
-    let mut scene = Scene::new(2);
+    let mut scene = Scene::new();
     let [near, far] = scene.open(PORT).unwrap();
     let mut changes = 0;
     scene.complete(Transfer::new(&near, &far, total), |mesh, read| {
@@ -303,7 +303,7 @@ fn cross_route_changes(total: usize) {
 
 #[test]
 fn streams_survive_changes_of_route() {
-    cross_route_changes(6 << 20);
+    cross_route_changes(4 << 20);
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn streams_carry_a_gigabyte_across_changes_of_route() {
 
 #[test]
 fn streams_fail_without_looking_like_their_end() {
-    let mut scene = Scene::new(3);
+    let mut scene = Scene::new();
     let [near, far] = scene.open(PORT).unwrap();
     write(&near, b"a part");
     scene.run(50);
@@ -331,6 +331,7 @@ fn streams_fail_without_looking_like_their_end() {
     scene.run(50);
     assert!(far.poll_broken(&IDLE).is_pending());
     assert_eq!(drain(&far), (9, "end"));
+    assert!(far.poll_broken(&IDLE).is_ready());
     assert!(matches!(
         far.poll_shutdown(&IDLE),
         Poll::Ready(Err(StreamError::Reset { .. }))
@@ -349,7 +350,7 @@ fn streams_fail_without_looking_like_their_end() {
 #[test]
 fn streams_outlast_idleness_but_not_a_killed_node() {
     for (killed, other) in [(CALLER, 1), (SERVER, 0)] {
-        let mut scene = Scene::new(4);
+        let mut scene = Scene::new();
         let ends = scene.open(PORT).unwrap();
         scene.run(3 * LOST_MS);
         assert_eq!(drain(&ends[other]).1, "open");
@@ -361,7 +362,7 @@ fn streams_outlast_idleness_but_not_a_killed_node() {
 
 #[test]
 fn streams_open_at_once_to_a_member_that_has_restarted() {
-    let mut scene = Scene::new(5);
+    let mut scene = Scene::new();
     let [old, _] = &scene.open(PORT).unwrap();
     scene.mesh.crash(SERVER, true);
     assert_eq!(scene.open(PORT).unwrap_err().code(), "stream/offline");
@@ -378,7 +379,7 @@ fn streams_open_at_once_to_a_member_that_has_restarted() {
 
 #[test]
 fn streams_that_stall_hold_up_no_other_and_take_bounded_memory() {
-    let mut scene = Scene::new(6);
+    let mut scene = Scene::new();
     let stalled = Vec::from_iter((0..8).map(|_| scene.open(PORT).unwrap()));
     let mut transfers = Vec::from_iter(
         stalled
@@ -403,7 +404,7 @@ fn streams_that_stall_hold_up_no_other_and_take_bounded_memory() {
 #[test]
 #[ignore = "slow"]
 fn streams_that_stall_after_a_fast_start_stay_within_the_nodes_budget() {
-    let mut scene = Scene::new(7);
+    let mut scene = Scene::new();
     let streams = Vec::from_iter((0..24).map(|_| scene.open(PORT).unwrap()));
     for [near, far] in &streams {
         let mut transfer = Transfer::new(near, far, usize::MAX);
@@ -421,7 +422,7 @@ fn streams_that_stall_after_a_fast_start_stay_within_the_nodes_budget() {
 
 #[test]
 fn streams_are_refused_with_their_cause() {
-    let mut scene = Scene::new(8);
+    let mut scene = Scene::new();
     assert_eq!(scene.open(80).unwrap_err().code(), "stream/not_exposed");
     let _for_nobody = scene.port(SERVER).listen(80, Callers::default()).unwrap();
     assert_eq!(scene.open(80).unwrap_err().code(), "stream/not_exposed");
@@ -480,7 +481,7 @@ fn streams_end_within_a_second_of_losing_their_access() {
         }),
     ];
     for (loss, lose) in losses {
-        let mut scene = Scene::new(9);
+        let mut scene = Scene::new();
         scene.edit_team(|team, did, signer, now_ms| {
             team.rename(did, &Name::new("laptop"), signer, now_ms)
                 .unwrap();

@@ -202,7 +202,7 @@ pub(in crate::cli) enum Member {
     ///
     /// The node must be stopped. Its account stays on the owner's list until the owner removes it.
     /// The owner itself can leave once it has no other members.
-    /// Shared files and published objects that only members could use are revoked.
+    /// Shared files and published objects that only members could use are revoked, and exposed ports are closed.
     #[command(after_help = "Example: overlane member leave")]
     Leave,
 }

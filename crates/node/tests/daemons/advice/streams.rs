@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Stdio;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -105,6 +106,59 @@ fn cli_connect_carries_bytes_to_an_exposed_port_and_a_failure_is_no_end() {
 
     hub.ok("stop");
     ann.refused(&connect, "stream/offline");
+}
+
+#[test]
+fn cli_a_targets_reset_is_no_end_and_a_half_closed_stream_ends_with_its_caller() {
+    let target = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = target.local_addr().unwrap().port().to_string();
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    ann.ok(&format!("expose {port} --admins"));
+    let connect = |input: Stdio| {
+        let mut command = hub.0.command(["connect", "ann", &port]);
+        let child = command
+            .stdin(input)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        (child, target.accept().unwrap().0)
+    };
+
+    // The caller does not read, so the node finds the reset by writing. Closing with unread input causes it.
+    let (mut child, mut socket) = connect(Stdio::piped());
+    let mut input = child.stdin.take().unwrap();
+    input.write_all(b"unread").unwrap();
+    socket.peek(&mut [0]).unwrap();
+    socket
+        .set_write_timeout(Some(Duration::from_secs(1)))
+        .unwrap();
+    while socket.write(&[0; 1 << 16]).is_ok() {}
+    drop(socket);
+    input.write_all(b"more").unwrap();
+    drop(input);
+    ann.sees("status", "0 open streams");
+    assert!(!child.wait_with_output().unwrap().status.success());
+
+    // The target stays silent after the caller's end.
+    let (mut child, mut socket) = connect(Stdio::null());
+    assert_eq!(socket.read(&mut [0]).unwrap(), 0);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    ann.sees("status", "0 open streams");
+
+    // The caller stays silent after the target's end.
+    let (mut child, socket) = connect(Stdio::piped());
+    let _input = child.stdin.take();
+    socket.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(child.stdout.take().unwrap().read(&mut [0]).unwrap(), 0);
+    ann.ok("stop");
+    assert!(!child.wait().unwrap().success());
+
+    ann.ok("member leave");
+    ann.ok("start");
+    assert_eq!(ann.json("status")["exposures"], serde_json::Value::Null);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A bulk sender on a simulated lane: a bottleneck, a delay, and lost packets that hold up all that follows.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::*;
 
@@ -11,6 +12,8 @@ struct Line {
     kbit_per_s: u64,
     round_trip_ms: u64,
     loss_permille: u64,
+    /// The receiver sleeps for up to this long, as often as it runs.
+    stall_ms: u64,
 }
 
 const fn line(kbit_per_s: u64, round_trip_ms: u64, loss_permille: u64) -> Line {
@@ -18,6 +21,7 @@ const fn line(kbit_per_s: u64, round_trip_ms: u64, loss_permille: u64) -> Line {
         kbit_per_s,
         round_trip_ms,
         loss_permille,
+        stall_ms: 0,
     }
 }
 
@@ -38,6 +42,7 @@ struct Sender {
     /// Each frame with the time of its acknowledgement.
     flights: VecDeque<(u64, Sample)>,
     load_bytes: u64,
+    stall_us: Range<u64>,
     random: u64,
 }
 
@@ -50,13 +55,14 @@ impl Sender {
             arrives_us: 0,
             flights: VecDeque::new(),
             load_bytes: 0,
+            stall_us: 0..0,
             random: 1,
         }
     }
 
-    fn is_lost(&mut self, line: Line) -> bool {
+    fn below(&mut self, bound: u64) -> u64 {
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005) + 1;
-        (self.random >> 33) % 1_000 < line.loss_permille
+        (self.random >> 33) % bound
     }
 
     /// Returns how long the frame waits for the bottleneck.
@@ -67,10 +73,17 @@ impl Sender {
         self.free_us += bytes * 8_000 / line.kbit_per_s;
         for _ in 0..bytes.div_ceil(PACKET_BYTES) {
             let mut delay_us = line.round_trip_ms * 1_000;
-            while self.is_lost(line) {
+            while self.below(1_000) < line.loss_permille {
                 delay_us += line.round_trip_ms * 1_250;
             }
             self.arrives_us = self.arrives_us.max(self.free_us + delay_us);
+        }
+        while self.stall_us.end < self.arrives_us {
+            let begins_us = self.stall_us.end + 1 + self.below(line.stall_ms * 1_000 + 1_000);
+            self.stall_us = begins_us..begins_us + self.below(line.stall_ms * 1_000 + 1);
+        }
+        if self.stall_us.contains(&self.arrives_us) {
+            self.arrives_us = self.stall_us.end;
         }
         self.load_bytes += bytes;
         let acked_ms = self.arrives_us.div_ceil(1_000);
@@ -162,5 +175,17 @@ fn the_window_follows_a_path_that_changes_without_notice() {
             outcome.queue_ms <= 100 + 2 * line.round_trip_ms,
             "{line:?}: {outcome:?}"
         );
+    }
+}
+
+#[test]
+fn the_pauses_of_a_busy_machine_or_a_radio_are_not_taken_for_a_queue() {
+    for (round_trip_ms, stall_ms) in [(1, 60), (1, 200), (40, 100)] {
+        let line = Line {
+            stall_ms,
+            ..line(100_000, round_trip_ms, 0)
+        };
+        let outcome = Sender::new().run(line, 30_000);
+        assert!(outcome.percent >= 50, "{line:?}: {outcome:?}");
     }
 }
