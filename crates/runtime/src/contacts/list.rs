@@ -128,7 +128,7 @@ impl ContactList {
     }
 
     /// The account that has this name, in any case.
-    pub(super) fn named(&self, name: &str) -> Option<Did> {
+    pub(crate) fn named(&self, name: &str) -> Option<Did> {
         self.names.get(&composed(name).to_lowercase()).copied()
     }
 
