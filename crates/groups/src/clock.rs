@@ -62,7 +62,9 @@ impl Groups {
         let is_misdated = dated_ms > now.wall_ms.saturating_add(CLOCK_SKEW_MS)
             || dated_ms.saturating_add(POST_AGE_MAX_MS) < now.wall_ms;
         let stamp_ms = self.logs.stamp_ms(now.wall_ms);
-        if !is_misdated || stamp_ms.saturating_sub(post.stored_ms) > POST_AGE_MAX_MS {
+        let has_expired = signed.subject().key_version().is_none()
+            && stamp_ms.saturating_sub(post.stored_ms) > POST_AGE_MAX_MS;
+        if !is_misdated || has_expired {
             return None;
         }
         // The date decides who may read the post, so it is that of the writing, as far as the delegation reaches back.

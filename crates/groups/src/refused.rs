@@ -67,6 +67,9 @@ impl Groups {
             let kept = self.open_refused(&log, &post.id)?;
             let position = kept.as_ref().map(|kept| kept.position);
             post.body = kept.map(|kept| kept.body);
+            if self.is_table(&log) {
+                post.body = post.body.map(super::tables::as_json);
+            }
             posts.push((position, post));
         }
         posts.sort_by_key(|(position, post)| (post.refused_ms, *position));
@@ -93,6 +96,16 @@ impl Groups {
         let bodies = Vec::from_iter(retried.into_values());
         let mut posted = Vec::new();
         for bodies in bodies.chunks(POSTS_PER_ASK) {
+            if self.is_table(&log) {
+                let writes = bodies
+                    .iter()
+                    .filter_map(|body| super::tables::as_write(body));
+                posted.extend(self.write_entries(group, writes.collect(), now)?);
+                ids.by_ref()
+                    .take(bodies.len())
+                    .for_each(|id| self.forget_refused(&log, &id));
+                continue;
+            }
             posted.extend(self.post(group, bodies, &[], now, |groups, _| {
                 if let Some(id) = ids.next() {
                     groups.forget_refused(&log, &id);
@@ -155,7 +168,10 @@ impl Groups {
             let post = StoredPost::read(&envelope).ok()?;
             let key = self.groups.get(log)?.keyring.key(post.epoch())?;
             Some(Kept {
-                position: rank(&envelope).map_or(0, |rank| rank.position),
+                position: match post.key_version() {
+                    Some(entry) => entry.version,
+                    None => rank(&envelope).map_or(0, |rank| rank.position),
+                },
                 body: post.open(self.did, key).ok()?,
             })
         }))
@@ -221,7 +237,9 @@ impl Groups {
                     self.record_refusal(log, id, &code, now);
                 }
                 // A newer entry has replaced it.
-                Event::LetGo { log, .. } if self.is_table(&log) => _ = self.losing.insert(log),
+                Event::LetGo { log, entry, .. } if self.is_table(&log) => {
+                    self.uncount_unsent(&log, &entry)
+                }
                 Event::LetGo { log, entry, .. }
                     if self.is_unconfirmed(&log, entry.seq) && !self.came_back(&log, &entry) =>
                 {

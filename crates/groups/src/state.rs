@@ -100,6 +100,8 @@ pub(super) struct HostSync {
     pub(super) settled_ms: Option<u64>,
     /// Whether a sync has settled since this host was last out of reach.
     pub(super) is_current: bool,
+    /// Whether the host has refused a table's entry in this sync, so that the value before it is missing here.
+    pub(super) has_reverted: bool,
     /// The number after the highest that the host has pushed or acknowledged since the last settled sync.
     pub(super) seen_below: u64,
     /// When to ask this host to confirm the posts that were stored since the last attempt began, on the monotonic clock.

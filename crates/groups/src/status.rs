@@ -182,6 +182,19 @@ impl Groups {
         Ok(waiting + count.posts)
     }
 
+    /// Takes an own entry that the next commit replaces out of that count. A table may have too many to count again.
+    pub(super) fn uncount_unsent(&mut self, log: &LogId, entry: &overlane_logs::Entry) {
+        if entry.slot == self.own().slot
+            && let Some(count) = self
+                .groups
+                .get_mut(log)
+                .and_then(|group| group.unconfirmed.as_mut())
+            && (count.from..count.to).contains(&entry.seq)
+        {
+            count.posts = count.posts.saturating_sub(1);
+        }
+    }
+
     /// Checks that a group which this node has still has a host in its private overlay. Nothing is stored about that,
     /// so a host's readmission revives the group.
     ///

@@ -133,9 +133,7 @@ impl Groups {
     }
 
     fn greet(&mut self, log: LogId, host: Did, now: Now) {
-        if !self.is_table(&log) {
-            self.ask_progress(log, host, now);
-        }
+        self.ask_progress(log, host, now);
         self.ask_start(log, host, now);
         let said = self.send_greeting(log, host);
         let follows = self.follows(&log, &host);
@@ -420,7 +418,9 @@ impl Groups {
                 .or(sync.settled_ms);
         }
         sync.lacks_room = lacks_room;
-        sync.is_current = !behind && (end == End::Settled || sync.is_current && is_busy);
+        let has_reverted = std::mem::take(&mut sync.has_reverted);
+        sync.is_current =
+            !behind && !has_reverted && (end == End::Settled || sync.is_current && is_busy);
         if lacks_room {
             sync.progress.interrupt();
         }
@@ -536,6 +536,12 @@ impl Groups {
         self.logs.handle_disconnected(&node);
         for group in self.groups.values_mut() {
             group.feeds.remove(&node);
+            if group.is_table()
+                && let Some(sync) = group.syncs.get_mut(&node)
+                && std::mem::take(&mut sync.is_current)
+            {
+                sync.due_ms = sync.due_ms.min(now.steady_ms.saturating_add(PAUSE_MS));
+            }
             if let Some(sync) = group.syncs.get_mut(&node)
                 && sync.rely_on_syncs()
             {

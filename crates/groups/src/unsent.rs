@@ -71,10 +71,14 @@ impl Groups {
         let open = |(id, envelope): &(EnvelopeId, Vec<u8>)| {
             let post = StoredPost::read(envelope).ok()?;
             let key = keys.key(post.epoch());
+            let mut body = key.and_then(|key| post.open(self.did, key).ok());
+            if post.key_version().is_some() {
+                body = body.map(super::tables::as_json);
+            }
             Some(UnsentPost {
                 id: *id,
                 written_ms: post.written_ms(),
-                body: key.and_then(|key| post.open(self.did, key).ok()),
+                body,
             })
         };
         let position = envelopes.iter().position(|(id, _)| Some(*id) == after);

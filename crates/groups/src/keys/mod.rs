@@ -176,13 +176,18 @@ impl Keyring {
     }
 
     /// Adds an epoch's first key. At the limit, it evicts the oldest epoch's, and returns that epoch.
-    fn insert_key(&mut self, key: GroupKey) -> Option<u64> {
+    fn insert_key(&mut self, key: GroupKey, is_table: bool) -> Option<u64> {
         self.search.found_epoch(key.epoch());
         self.keys.insert(key.epoch(), key);
         if self.keys.len() <= KEYS_MAX {
             return None;
         }
-        let (oldest, _) = self.keys.pop_first()?;
+        // A table's keys are hashed under a secret from its first epoch.
+        let oldest = *self
+            .keys
+            .keys()
+            .find(|epoch| !is_table || **epoch != crate::tables::FIRST_EPOCH)?;
+        self.keys.remove(&oldest);
         Some(oldest)
     }
 }
@@ -226,7 +231,8 @@ impl Groups {
             return;
         };
         self.logs.put_row(key_row(&log, key.epoch()), Some(wrapped));
-        if let Some(oldest) = group.keyring.insert_key(key) {
+        let is_table = group.is_table();
+        if let Some(oldest) = group.keyring.insert_key(key, is_table) {
             if group.keyring.rival_keys.remove(&oldest).is_some() {
                 self.logs.put_row(rival_key_row(&log, oldest), None);
             }

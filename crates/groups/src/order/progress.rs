@@ -239,6 +239,10 @@ impl Groups {
     }
 
     fn wants_progress(&self, log: &LogId, host: &Did, now: Now) -> bool {
+        // A table has no order, and so no gaps.
+        if self.is_table(log) {
+            return false;
+        }
         let group = self
             .groups
             .get(log)

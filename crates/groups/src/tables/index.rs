@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::StoredPost;
-use overlane_core::ordered::OrderedMap;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::cbor::from_slice;
 use overlane_logs::{Entry, LogId, LogStore, LogsError};
 
@@ -22,6 +22,8 @@ pub(super) struct Index {
     pub(super) locked: OrderedMap<[u8; 16], u64>,
     /// Whether a group key has arrived since they were last tried.
     pub(super) may_unlock: bool,
+    /// The keys whose own entry a host has refused, until a sync has shown whether they have an earlier one.
+    reverted: OrderedSet<String>,
     /// The entries below this number are indexed or locked.
     scanned: u64,
     /// The revision of the roster at the last scan. A new roster may bring a key.
@@ -48,6 +50,7 @@ impl Index {
     fn record(&mut self, key: String, seq: Option<u64>, has_value: bool) {
         let change = self.next_change;
         self.next_change += 1;
+        self.reverted.remove(&key);
         if let Some(old) = self.keys.insert(
             key.clone(),
             Row {
@@ -95,6 +98,12 @@ impl Groups {
                 if let Some(entry) = self.stored_entry(log, seq)? {
                     self.index_entry(log, &mut index, &entry, now)?;
                 }
+            }
+        }
+        let known = self.groups.get(log);
+        if known.is_some_and(|known| known.is_table_synced(&self.did)) {
+            for key in std::mem::take(&mut index.reverted) {
+                index.record(key, None, false);
             }
         }
         Ok(index)
@@ -196,8 +205,8 @@ impl Groups {
         Ok(Opened::Entry(opened, key_hash))
     }
 
-    /// A host has refused an own entry, which is about to be deleted. Watchers see its key deleted, until the next sync
-    /// has fetched the value that it replaced.
+    /// A host has refused an own entry, which is about to be deleted. The next sync fetches the value that it
+    /// replaced, or else watchers see its key deleted.
     pub(crate) fn revert_entry(&mut self, log: LogId, host: Did, entry: &Entry) {
         if !self.is_table(&log) {
             return;
@@ -205,12 +214,13 @@ impl Groups {
         self.logs.distrust_settled(&host);
         if let Some(sync) = self.sync(&log, &host) {
             sync.again = true;
+            sync.has_reverted = true;
         }
         if let Ok(Opened::Entry(opened, _)) = self.open_entry(&log, entry, self.last)
             && let Some(known) = self.groups.get_mut(&log)
             && let Some(index) = &mut known.table.index
         {
-            index.record(opened.key, None, false);
+            index.reverted.insert(opened.key);
         }
     }
 }

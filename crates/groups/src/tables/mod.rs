@@ -19,6 +19,7 @@ use overlane_core::wire::cbor::{from_slice, record, to_vec};
 use overlane_core::{Coded, Did};
 use overlane_logs::bounds::NUMBER_MAX;
 use overlane_logs::{Bookmark, Located, LogId, LogStore, LogsError};
+use serde_json::json;
 use zeroize::Zeroizing;
 
 pub use cursor::{BadTableCursor, TableCursor};
@@ -40,7 +41,7 @@ pub const TABLE_VALUE_MAX_BYTES: usize = 56 * 1024;
 const _: () = assert!(TABLE_KEY_MAX_BYTES + TABLE_VALUE_MAX_BYTES + 64 < POST_BODY_MAX_BYTES);
 
 /// The secret that hashes keys derives from the key of this epoch, which every member gets.
-const FIRST_EPOCH: u64 = 1;
+pub(crate) const FIRST_EPOCH: u64 = 1;
 
 const SECRET_CONTEXT: &str = "overlane table key hash";
 
@@ -162,14 +163,36 @@ impl Group {
         ))
     }
 
-    /// Whether a member has what its host has. A host serves the table itself once it has met another host.
+    /// Whether this node has what a host has, and is in contact with it. The only host needs no other.
     fn is_table_synced(&self, own: &Did) -> bool {
         let mut syncs = self.syncs.values();
-        if self.is_host(own) {
-            return self.syncs.is_empty() || syncs.any(|sync| sync.settled_ms.is_some());
-        }
-        syncs.any(|sync| sync.is_current)
+        // The only writer can lack nothing, once a host has shown that its store has not gone back in time.
+        let is_only_writer = self.roster.as_ref().is_some_and(|roster| {
+            let terms = roster.subject().terms();
+            self.row.owner == *own && terms.writers.is_empty() && terms.former_writers.is_empty()
+        });
+        self.syncs.is_empty() && self.is_host(own)
+            || syncs.any(|sync| sync.is_current || is_only_writer && sync.settled_ms.is_some())
     }
+}
+
+/// An entry's plaintext as a line of `table watch --json`, for the lists of unsent and refused writes.
+pub(crate) fn as_json(body: Vec<u8>) -> Vec<u8> {
+    let Ok(EntryBody { key, value }) = from_slice(&body) else {
+        return body;
+    };
+    let line = match value.map(String::from_utf8) {
+        Some(Ok(text)) => json!({"key": key, "text": text}),
+        Some(Err(binary)) => json!({"key": key, "hex": hex::encode(binary.as_bytes())}),
+        None => json!({"key": key, "deleted": true}),
+    };
+    line.to_string().into_bytes()
+}
+
+/// The write that an entry's plaintext stands for.
+pub(crate) fn as_write(body: &[u8]) -> Option<TableWrite> {
+    let EntryBody { key, value } = from_slice(body).ok()?;
+    Some((key, value))
 }
 
 impl Groups {
@@ -181,7 +204,9 @@ impl Groups {
     pub(crate) fn report_tables(&mut self) {
         for (log, known) in self.groups.iter_mut().filter(|(_, known)| known.is_table()) {
             let group = GroupId(log.0);
-            let is_synced = known.is_table_synced(&self.did);
+            let is_synced = known.is_table_synced(&self.did)
+                && !self.is_removed_from_overlay
+                && !known.is_out(&self.did);
             if std::mem::replace(&mut known.table.was_synced, is_synced) != is_synced {
                 self.held
                     .push(Effect::Event(GroupEvent::Complete { group, to: 0 }));

@@ -12,7 +12,7 @@ use overlane_logs::LogId;
 use super::index::{Index, Opened, Row};
 use super::{TableCursor, TableEntry, TableError, check_key};
 use crate::state::Group;
-use crate::{Groups, GroupsError, Now, POSTS_PER_ASK};
+use crate::{EVERY_MS, Groups, GroupsError, Now, PAUSE_MS, POSTS_PER_ASK};
 
 /// A page ends once its values exceed this size.
 const PAGE_BYTES: usize = 1024 * 1024;
@@ -238,6 +238,20 @@ impl Groups {
             self.commit(now);
         }
         self.check_open()?;
+        // A leaf polls only once a day, and without a link to its host nothing else shows that the host is gone.
+        let known = self
+            .groups
+            .get_mut(&LogId::group(group))
+            .filter(|known| known.is_table());
+        for sync in known
+            .into_iter()
+            .flat_map(|known| known.syncs.values_mut())
+            .filter(|sync| sync.is_current)
+        {
+            sync.due_ms = sync
+                .due_ms
+                .min(sync.ended_ms.saturating_add(EVERY_MS + PAUSE_MS));
+        }
         let known = self.groups.get(&LogId::group(group));
         match known.ok_or(GroupsError::NotKnown { group })? {
             known if known.roster.is_none() => Err(self.missing_roster(group, known)),

@@ -28,6 +28,9 @@ use crate::until_error::UntilError;
 /// The memory in which a handle keeps the results of [`Table::get`]. At the limit, it forgets them all.
 const CACHE_MAX_BYTES: usize = 4 << 20;
 
+/// A handle asks the node again after this long without an event, because a read makes a leaf check on its host.
+const RECHECK: Duration = Duration::from_secs(30);
+
 /// A handle to a table: a group that keeps the newest value of each key. Every member has a whole copy, so reads and
 /// writes work offline. Of two writes to a key, the later by the writers' clocks wins.
 ///
@@ -61,6 +64,7 @@ struct Cache {
     bytes: usize,
     /// Counts the changes, so that a lookup which one has overtaken is not kept.
     generation: u64,
+    cleared: Instant,
 }
 
 /// An item of [`Table::watch`].
@@ -123,6 +127,7 @@ impl Group {
             lookups: HashMap::new(),
             bytes: 0,
             generation: 0,
+            cleared: Instant::now(),
         };
         Table {
             group: self.clone(),
@@ -305,7 +310,10 @@ impl Table {
 
 impl Cache {
     fn refresh(&mut self, contacts: Arc<ContactList>) {
-        if self.watch.take_change() || !Arc::ptr_eq(&self.contacts, &contacts) {
+        if self.watch.take_change()
+            || !Arc::ptr_eq(&self.contacts, &contacts)
+            || self.cleared.elapsed() > RECHECK
+        {
             self.contacts = contacts;
             self.clear();
         }
@@ -315,6 +323,7 @@ impl Cache {
         self.lookups.clear();
         self.bytes = 0;
         self.generation += 1;
+        self.cleared = Instant::now();
     }
 
     fn keep(&mut self, generation: u64, key: &str, lookup: &Lookup) {
@@ -349,7 +358,7 @@ impl Watcher {
             }
             let changes = self
                 .table
-                .changes(&self.prefix, self.cursor, Duration::MAX)
+                .changes(&self.prefix, self.cursor, RECHECK)
                 .await?;
             self.cursor = changes.cursor;
             self.events

@@ -58,6 +58,13 @@ impl GroupEvents {
         }
     }
 
+    /// Makes the readers of every group look at it again.
+    pub(super) fn wake_all(&self) {
+        for sender in self.watched.lock().values() {
+            sender.send_replace(());
+        }
+    }
+
     /// Wakes every reader for the last time. Its next request fails.
     pub(super) fn close(&self) {
         self.all.close();

@@ -207,6 +207,7 @@ impl Callers<GroupMachine> for GroupCallers {
             report => {
                 if let Report::Groups(Effect::Failed { cause }) = &report {
                     tracing::error!(cause, "the group store failed");
+                    self.events.wake_all();
                 }
                 return Some(report);
             }

@@ -330,6 +330,7 @@ fn offline_writes_replace_each_other_and_wait_without_limit() {
     for value in ["1", "2", "3"] {
         net.write(1, table, &[("mine", Some(value)), ("both", Some(value))])
             .unwrap();
+        assert_eq!(net.groups(1).view_of(table).unwrap().waiting, 2);
     }
     net.run_for(1_000);
     net.put(0, table, "both", "later");
@@ -411,6 +412,31 @@ fn a_restored_host_gets_values_and_deletions_back() {
 }
 
 #[test]
+fn a_quiet_table_syncs_once_a_minute() {
+    let mut net = Net::linked(2, 15);
+    let table = net.found(GroupKind::Table, &[1], &[]);
+    net.put(0, table, "a", "1");
+    net.run_for(1_000);
+    let before = net.counters(1).settled;
+    net.run_for(50_000);
+    assert_eq!(net.counters(1).settled, before);
+}
+
+#[test]
+fn a_host_is_current_only_while_it_reaches_another() {
+    let mut net = Net::linked(3, 16);
+    let table = net.found(GroupKind::Table, &[1], &[]);
+    net.add_host(table, 2);
+    net.isolate(0);
+    assert!(net.is_current(0, table), "nobody else can write");
+    net.add_writer(table, 1);
+    assert!(!net.is_current(0, table));
+    net.reconnect(0);
+    net.run_for(5_000);
+    assert!(net.is_current(0, table));
+}
+
+#[test]
 fn a_restored_writer_wins_with_its_next_write() {
     let mut net = Net::linked(2, 6);
     let table = net.found(GroupKind::Table, &[1], &[1]);
@@ -468,6 +494,29 @@ fn a_removed_writers_values_stay_and_its_later_ones_are_reverted() {
     net.join(2, ticket);
     net.invite(0, table, 1);
     net.reconnect(1);
+    let mut seen = Vec::new();
+    net.run_until(|net| {
+        let now = net.now();
+        if let Ok(changes) = net
+            .groups(1)
+            .table_changes(table, "a", *cursor, true, &|_| true, now)
+        {
+            *cursor = changes.cursor;
+            seen.extend(
+                changes
+                    .entries
+                    .into_iter()
+                    .map(|entry| (entry.key, entry.value)),
+            );
+            return changes.marker == Some(true);
+        }
+        false
+    });
+    // The first current marker comes after the earlier value, which no deletion precedes.
+    assert_eq!(
+        seen,
+        [("a1".into(), Some(b"early".into())), ("a2".into(), None)]
+    );
     net.run_for(5_000);
     for node in 0..3 {
         assert_eq!(
@@ -476,10 +525,16 @@ fn a_removed_writers_values_stay_and_its_later_ones_are_reverted() {
             "{node}"
         );
     }
-    let mut seen = net.changes(1, table, cursor).0;
-    seen.sort();
-    assert_eq!(seen, ["a1=early", "a2=-"]);
-    assert_eq!(net.groups(1).refused_posts(table).unwrap().len(), 2);
+    let refused = net.groups(1).refused_posts(table).unwrap();
+    let mut lines = Vec::from_iter(refused.iter().map(|post| post.text().unwrap()));
+    lines.sort_unstable();
+    assert_eq!(
+        lines,
+        [
+            r#"{"key":"a1","text":"late"}"#,
+            r#"{"key":"a2","text":"late"}"#
+        ]
+    );
     assert_eq!(
         net.write(1, table, &[("a1", None)]),
         Err("table/not_a_writer")
@@ -487,9 +542,18 @@ fn a_removed_writers_values_stay_and_its_later_ones_are_reverted() {
 
     net.add_writer(table, 1);
     net.run_for(5_000);
-    net.put(1, table, "a1", "again");
+    let posts = Vec::from_iter(refused.iter().map(|post| post.id));
+    net.asked(
+        1,
+        Ask::Retry {
+            group: table,
+            posts,
+        },
+    )
+    .unwrap();
+    assert_eq!(net.groups(1).refused_posts(table).unwrap(), []);
     net.run_for(1_000);
-    assert_eq!(net.values(2, table)["a1"], "again");
+    assert_eq!(net.values(2, table)["a1"], "late");
 }
 
 #[test]
