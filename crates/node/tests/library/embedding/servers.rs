@@ -37,7 +37,7 @@ async fn until(holds: impl Fn() -> bool) -> Result<()> {
 
 #[tokio::test]
 async fn a_founder_and_an_administrator_admit_through_a_server_that_cannot_invite() -> Result<()> {
-    let dir = temp_dir();
+    let dir = temp_dir()?;
     let laptop = behind_nat(dir.path(), "laptop").await?;
     let refused = laptop.invite(InviteOptions::default()).await.unwrap_err();
     assert_eq!(refused.code(), "ticket/no_url");
@@ -87,7 +87,7 @@ async fn a_founder_and_an_administrator_admit_through_a_server_that_cannot_invit
 
 #[tokio::test]
 async fn a_newcomer_waits_for_its_issuer_and_joins_unattended_after_a_restart() -> Result<()> {
-    let dir = temp_dir();
+    let dir = temp_dir()?;
     let laptop = behind_nat(dir.path(), "laptop").await?;
     let _hub = add_server(&laptop, dir.path()).await?;
     let ticket = laptop.invite(InviteOptions::default()).await?.to_string();
@@ -113,14 +113,14 @@ async fn a_newcomer_waits_for_its_issuer_and_joins_unattended_after_a_restart() 
 #[ignore = "slow"]
 async fn more_newcomers_than_a_server_forwards_at_once_all_join() -> Result<()> {
     const COUNT: u32 = 20;
-    let dir = temp_dir();
+    let dir = temp_dir()?;
     let laptop = behind_nat(dir.path(), "laptop").await?;
     let hub = add_server(&laptop, dir.path()).await?;
     let options = InviteOptions::default().uses(COUNT).shared(true);
     let ticket = laptop.invite(options).await?;
     let url = hub.url().context("no URL")?;
     let enrolled = (0..COUNT).map(async |_| {
-        let shop = NodeBuilder::in_memory()?.leaf().spawn().await?;
+        let shop = NodeBuilder::in_memory()?.leaf(true).spawn().await?;
         shop.members().accept_invitation(&ticket).await?;
         anyhow::Ok(shop)
     });
