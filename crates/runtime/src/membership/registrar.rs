@@ -7,8 +7,8 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -27,6 +27,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::refusals::{Refusals, RefusedNode};
+use super::servers::has_reusable_ticket;
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
 use super::start::refuse_restored_founder;
 use super::{
@@ -34,7 +35,7 @@ use super::{
     OverlaySettings, at_start,
 };
 use crate::contacts::{ContactList, Contacts, name_inviter, valid_name};
-use crate::runtime::{Clock, Identity, WeakDriver};
+use crate::runtime::{Clock, Identity, Waits, WeakDriver};
 
 /// The delay before a failed save is retried.
 pub(super) const SAVE_RETRY: Duration = Duration::from_secs(5);
@@ -60,6 +61,8 @@ struct Shared {
     directory_due: Notify,
     refusal: Mutex<Option<(String, String)>>,
     refused_nodes: Mutex<Refusals>,
+    /// Set before the first handshake.
+    waits: OnceLock<Waits>,
     /// Wakes [`Registrar::run`].
     wake: Notify,
 }
@@ -120,6 +123,7 @@ impl Registrar {
             directory_due: Notify::new(),
             refusal: Mutex::default(),
             refused_nodes: Mutex::default(),
+            waits: OnceLock::new(),
             wake: Notify::new(),
         }))
     }
@@ -171,6 +175,11 @@ impl Registrar {
         };
         this.with_disk(load).await?;
         Ok(this)
+    }
+
+    /// Lets admissions wait for the changes that this node has missed.
+    pub(crate) fn follow_readiness(&self, waits: Waits) {
+        let _ = self.0.waits.set(waits);
     }
 
     pub(crate) fn gate(&self) -> &Gate {
@@ -370,6 +379,13 @@ impl Registrar {
         peer: Did,
         credential: Option<Credential>,
     ) -> Result<Credential, Denied> {
+        // Another administrator may have ended the ticket while this node was off, by removing an account that has it.
+        if let Some((team, shown)) = self.gate().current().zip(credential.as_ref())
+            && has_reusable_ticket(&team, peer, shown)
+            && let Some(waits) = self.0.waits.get()
+        {
+            waits.ready().await;
+        }
         let current = self.gate().current();
         let judge = judging(peer, credential.clone(), self.contacts().list());
         if let (answer, None) = self.0.attempt(current.as_deref(), judge).map_err(denial)? {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use overlane_core::overlay::{Credential, InvitationId, OverlayId};
 use overlane_core::ring::TICKET_URLS_MAX;
 use overlane_core::{Coded, Did};
 use overlane_link::Links;
@@ -12,7 +13,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::join_status::{POLL_INTERVAL, url_of};
-use super::{Denied, Invitation, InviteOptions, JoinStatus, Members, MembershipError};
+use super::{Denied, Invitation, InviteOptions, JoinStatus, Members, Membership, MembershipError};
 use crate::config_edits::edit_config;
 use crate::home::Home;
 use crate::runtime::LinksUp;
@@ -137,6 +138,24 @@ fn choose_urls(own: Vec<NodeUrl>, servers: Vec<NodeUrl>) -> Vec<NodeUrl> {
         }
     }
     chosen
+}
+
+/// Whether `peer` is no member, and claims a ticket of this node that has admitted others.
+pub(super) fn has_reusable_ticket(team: &Membership, peer: Did, offer: &Credential) -> bool {
+    let issuer = OverlayId {
+        network: team.overlay().network,
+        owner: team.account(),
+    };
+    let claimed = || {
+        Some(InvitationId::of(
+            offer.claim.as_ref()?.verify(issuer, peer)?,
+        ))
+    };
+    team.check(peer).is_err()
+        && claimed().is_some_and(|id| {
+            let mut issued = team.invitations().iter();
+            issued.any(|issued| issued.id() == id && issued.uses > 1 && !issued.admitted.is_empty())
+        })
 }
 
 /// Gets a pass from a linked owner or administrator whenever this node lacks one, until the node stops. Without it, a

@@ -294,6 +294,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (taken_out, taken) = mpsc::unbounded_channel();
     let waiters = waits::Waiters::default();
     let waits = waiters.client(weak_driver.clone(), clock);
+    registrar.follow_readiness(waits.clone());
     let turns = Turns::new(waits.clone(), contacts.clone());
     let queues = QueueClient::new(stores.queues.clone(), turns);
     let mark_saver = shared_mark::MarkSaver::open(contacts.home().cloned(), &mut host);

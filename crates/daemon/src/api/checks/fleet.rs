@@ -27,6 +27,7 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
     refusals
         .map(|(code, nodes)| refused(code, &nodes, overlane))
         .chain(tickets.filter_map(|issued| ticket(issued, overlane)))
+        .chain(late_admissions(facts))
         .chain(absent(facts, report))
         .chain(super::team::steps(facts))
         .collect()
@@ -156,6 +157,39 @@ fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
         Severity::Past
     };
     Step::good("refused", "look for refused nodes", found).but(severity, meaning, next)
+}
+
+/// The members that a shared ticket of this node admitted after an administrator had closed it, and before that news arrived.
+fn late_admissions(facts: &Facts) -> Option<Step> {
+    let team = facts.membership.as_ref()?;
+    let mut late = Vec::new();
+    for issued in team.invitations() {
+        if !issued.is_closed() || issued.tags.is_empty() {
+            continue;
+        }
+        let mut entries = Vec::from_iter(team.names().entries());
+        entries.retain(|entry| entry.enrolment.ticket == Some(issued.id()));
+        let closed_ms = entries.iter().map(|entry| entry.closed_ms).max();
+        let closed_ms = closed_ms.unwrap_or_default();
+        entries.retain(|entry| {
+            (1..entry.enrolment.at_ms).contains(&closed_ms) && team.check(entry.account).is_ok()
+        });
+        late.extend(entries.iter().map(|entry| entry.account.to_string()));
+    }
+    if late.is_empty() {
+        return None;
+    }
+    let found = format!(
+        "a shared ticket admitted {} after a removal had closed it",
+        list(late, ", ")
+    );
+    let meaning = "this node learnt of the removal too late, so the removed machine may be back with a new account";
+    let next = format!(
+        "remove each that is not yours with `{} member remove NAME`, and then revoke the ticket",
+        facts.overlane
+    );
+    let step = Step::good("ticket", "check the shared tickets", found);
+    Some(step.but(Severity::Warning, meaning, next))
 }
 
 fn ticket(issued: &InvitationReport, overlane: &str) -> Option<Step> {

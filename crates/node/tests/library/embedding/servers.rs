@@ -135,3 +135,37 @@ async fn more_newcomers_than_a_server_forwards_at_once_all_join() -> Result<()> 
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_returning_issuer_first_learns_that_a_removal_has_closed_its_ticket() -> Result<()> {
+    let dir = temp_dir()?;
+    let laptop = behind_nat(dir.path(), "laptop").await?;
+    let _hub = add_server(&laptop, dir.path()).await?;
+    let office = behind_nat(dir.path(), "office").await?;
+    let ticket = laptop.invite(InviteOptions::default()).await?.to_string();
+    office.join_ticket(&ticket).await?;
+    let administration = laptop.members().administration();
+    administration.appoint(office.did()).await?;
+    let options = InviteOptions::default().uses(9).shared(true).tag("shop");
+    let ticket = laptop.invite(options).await?.to_string();
+    let till = behind_nat(dir.path(), "till").await?;
+    till.join_ticket(&ticket).await?;
+    let team = || office.members().membership();
+    until(|| team().is_some_and(|team| team.is_admin() && team.has_tag(till.did(), "shop")))
+        .await?;
+    laptop.shutdown().await;
+    office.members().remove(till.did()).await?;
+
+    let thief = behind_nat(dir.path(), "thief").await?;
+    let waiting = thief.join_ticket(&ticket).await.unwrap_err();
+    assert_eq!(waiting.code(), "overlay/issuer_offline");
+    let _laptop = behind_nat(dir.path(), "laptop").await?;
+    // Claims that follow each other closely reach the laptop as soon as it has a link.
+    let mut refusal = waiting.to_string();
+    let claims = async {
+        while !refusal.contains("overlay/invitation_revoked") {
+            refusal = thief.join_ticket(&ticket).await.unwrap_err().to_string();
+        }
+    };
+    Ok(timeout(PATIENCE, claims).await?)
+}
