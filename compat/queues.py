@@ -164,10 +164,11 @@ def verify_marker(program: Program) -> None:
 def verify_messages(program: Program, expected: Json) -> None:
     owner, member, offline, guest, _ = nodes(program)
     for home in (owner, member):
-        # Releases up to 0.12.0 reported a field that no longer exists, and had no value for it here.
+        # Releases up to 0.12.0 reported doubts, and the ticket in a member's last handshake.
         overlay = expected[home.name]["overlay"]
         for listed in (*overlay["members"], overlay.get("owner_status") or {}):
             expect(listed.pop("name_doubt", None), None, "a recorded doubt")
+            listed.pop("ticket", None)
         expect(access(home), expected[home.name], home.name)
     member.start()
     verify_receive_queue(member, expected)

@@ -38,10 +38,10 @@ fn settings(place: &Place) -> Vec<String> {
 }
 
 fn has_team_settings(place: &Place) -> bool {
-    let team = ["names = true", "lifetime_ms = 604800000", "copies = 4096"];
+    let team = ["lifetime_ms = 604800000", "copies = 4096"];
     let found = team.map(|line| settings(place).iter().any(|set| set == line));
-    assert!(found == [true; 3] || found == [false; 3], "{found:?}");
-    found == [true; 3]
+    assert!(found == [true; 2] || found == [false; 2], "{found:?}");
+    found == [true; 2]
 }
 
 /// Dials `url`, and returns the refusal.

@@ -288,6 +288,8 @@ impl Mesh {
                 Output::Store(input) => self.store(index, input),
                 Output::DailyKeys(keys) => self.save_daily_keys(index, &keys),
                 Output::Notice(notice) => self.notify(index, notice),
+                // Each test publishes the membership that it wants at a node.
+                Output::Names(_) => {}
                 other => panic!("unexpected {other:?}"),
             }
         }
