@@ -266,9 +266,13 @@ mod tests {
     #[test]
     fn law_the_keys_of_a_group_are_bounded() {
         let mut keyring = Keyring::default();
-        let mut insert = |epoch| keyring.insert_key(GroupKey::new(epoch, [7; 32].into()));
+        let mut insert = |epoch| keyring.insert_key(GroupKey::new(epoch, [7; 32].into()), false);
         assert_eq!((1..=KEYS_MAX as u64).find_map(&mut insert), None);
         assert_eq!(insert(u64::MAX), Some(1));
         assert_eq!(keyring.epochs(), KEYS_MAX);
+
+        let mut table = Keyring::default();
+        let mut insert = |epoch| table.insert_key(GroupKey::new(epoch, [7; 32].into()), true);
+        assert_eq!((1..).find_map(&mut insert), Some(2));
     }
 }
