@@ -269,6 +269,7 @@ mod tests {
             epoch: 3,
             nonce: nonces[index],
             ciphertext: &sealed[index],
+            key_version: None,
             written_ms: 0,
         });
         let own_key = post.own_key(&key);
