@@ -171,8 +171,10 @@ fn late_admissions(facts: &Facts) -> Option<Step> {
         entries.retain(|entry| entry.enrolment.ticket == Some(issued.id()));
         let closed_ms = entries.iter().map(|entry| entry.closed_ms).max();
         let closed_ms = closed_ms.unwrap_or_default();
+        // An admission bears its ticket's date, so only the name that came with it tells the time.
         entries.retain(|entry| {
-            (1..entry.enrolment.at_ms).contains(&closed_ms) && team.check(entry.account).is_ok()
+            let is_late = !entry.is_ordered && (1..entry.since_ms).contains(&closed_ms);
+            is_late && team.check(entry.account).is_ok()
         });
         late.extend(entries.iter().map(|entry| entry.account.to_string()));
     }
