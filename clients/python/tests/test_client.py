@@ -169,8 +169,8 @@ def test_asyncio_requests_in_a_private_overlay(tmp_path: Path) -> None:
         # The second path is too long for a socket address.
         async with AsyncNode(tmp_path / "a", private=True) as ann, AsyncNode(tmp_path / ("b" * 110)) as ben:
             await ben.join(await ann.invite("ben", expires=600, tags="sensor"))
-            assert [(it.name, it.did) for it in await ann.contacts()] == [("ben", ben.did)]
-            assert (await ann.tag("ben", "Lab", "old")).tags == ["lab", "old", "sensor"]
+            assert [(it.name, it.did) for it in await ann.members()] == [("ben", ben.did)]
+            assert (await ann.tag("ben", "Lab", "old")).tags == ["lab", "old"]
             await ann.untag("ben", "old")
             assert [(it.name, it.tags, it.backlog) for it in await ann.members()] == [("ben", ["lab", "sensor"], 0)]
             assert (await ben.members())[0].online

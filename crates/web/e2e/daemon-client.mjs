@@ -115,7 +115,8 @@ test("two nodes exchange messages and requests", LIMIT, async (t) => {
   assert.ok(await ann.invite({ uses: 2 }));
   const ticket = await ann.invite({ name: "ben", tags: ["east", "pumps"] });
   assert.equal(await ben.join(ticket), ann.did);
-  assert.deepEqual(await ann.contacts(), [{ did: ben.did, name: "ben", blocked: false, tags: ["east", "pumps"] }]);
+  assert.deepEqual((await ann.members()).map(({ did, name, tags }) => [did, name, tags]), [[ben.did, "ben", ["east", "pumps"]]]);
+  assert.deepEqual(await ann.contacts(), []);
   await ben.addContact("ann", ann.did);
   assert.deepEqual([ann.created, await ben.contacts()], [true, [{ did: ann.did, name: "ann", blocked: false }]]);
 

@@ -121,11 +121,11 @@ fn cli_start_reports_a_ticket_that_does_not_work() {
         url.as_str().expect("a URL")
     ));
     assert_eq!(added["linked"], true, "{added}");
-    let did = |it: &Machine| it.run("id")["did"].clone();
-    assert_eq!(
-        ben.contacts(),
-        json!([["ann", did(&ann)], ["cem", did(&cem)]])
-    );
+    let members = ben.run("member list")["members"].take();
+    for (index, (name, guest)) in [("ann", &ann), ("cem", &cem)].into_iter().enumerate() {
+        assert_eq!(members[index]["name"], name);
+        assert_eq!(members[index]["did"], guest.run("id")["did"]);
+    }
 }
 
 #[test]

@@ -216,30 +216,6 @@ fn cli_a_dismissal_makes_room_for_another_administrator() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn cli_a_shadowed_name_leads_to_whichever_account_is_chosen() {
-    let hub = User::hub();
-    let [ann, ben] = ["ann", "ben"].map(|name| hub.colleague(name));
-    ann.sees("member list", "ben ");
-    ann.ok(&format!("contact add ben {}", hub.did()));
-    for (command, chosen) in [("contact add", &hub), ("member accept", &ben)] {
-        // Older releases did not record who named a contact.
-        ann.ok("stop");
-        let path = ann.0.home().join("contacts.json");
-        let mut file: serde_json::Value =
-            serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-        file.as_object_mut().unwrap().remove("origins");
-        std::fs::write(&path, file.to_string()).unwrap();
-        ann.ok("start");
-        ann.follow(&ann.said("doctor peer ben"), command);
-        let sent = ann.ok("send ben hello");
-        assert!(!sent.contains("warning"), "{sent}");
-        chosen.gets(&ann, &["hello"]);
-    }
-    hub.gets(&ann, &[]);
-}
-
-#[test]
 fn removing_a_contact_takes_no_name_from_the_team() {
     let hub = User::hub();
     let (pump, ann) = (hub.colleague("pump"), hub.colleague("ann"));

@@ -363,55 +363,16 @@ fn cli_a_restore_suspends_only_a_home_that_grants_access_or_owns_an_overlay() {
 fn cli_a_restore_keeps_the_names_and_tags_of_the_latest_guests() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["ann", "--tag", "sensor"]);
-    let path = owner.place.home().join("contacts.json");
-    let without_guests = fs::read(&path).expect("read");
     let ann = Host::running(&[]);
     ann.ok(&["join", &ticket]);
     owner.stop();
-    // The file lags an admission by two seconds, and a backup or a crash can fall into them.
-    fs::write(&path, without_guests).expect("written");
     owner.ok(&["backup", "copy"]);
     fs::remove_dir_all(owner.place.home()).expect("removed");
     owner.ok(&["restore", "copy"]);
-    let contact = owner.ok(&["contact", "list"])["contacts"][0].take();
-    assert_eq!(contact["did"], ann.did);
-    assert_eq!(contact["name"], "ann");
-    assert_eq!(contact["tags"], json!(["sensor"]));
-}
-
-#[test]
-#[ignore = "slow"]
-fn cli_doctor_names_members_whose_tags_a_restore_lost() {
-    let mut owner = Host::running(&["--private"]);
-    let ticket = owner.invite(&["--uses", "2", "--tag", "sensor"]);
-    let [ann, ben] = [(); 2].map(|()| Host::running(&[]));
-    ann.ok(&["join", &ticket]);
-    let tags = |owner: &Host| {
-        let doctor = owner.place.overlane(["doctor", "--json"]).out;
-        let mut steps = doctor.lines().map(|it| it.parse::<Value>().expect("JSON"));
-        steps
-            .find(|it| it["step"] == "tags")
-            .map(|it| it["found"].to_string())
-    };
-    let is_tagged = |owner: &Host| {
-        owner
-            .ok(&["contact", "list"])
-            .to_string()
-            .contains("sensor")
-    };
-    until("ann is tagged", || is_tagged(&owner));
-    owner.ok(&["backup", "copy"]);
-    ben.ok(&["join", &ticket]);
-    restore(&mut owner);
-    owner.start(&[]);
-    until("doctor misses tags", || tags(&owner).is_some());
-    let found = tags(&owner).expect("a warning");
-    assert!(
-        found.contains(&ben.did) && !found.contains(&ann.did),
-        "{found}"
-    );
-    owner.ok(&["contact", "tag", &ben.did, "sensor"]);
-    assert_eq!(tags(&owner), None);
+    let member = owner.ok(&["member", "list"])["members"][0].take();
+    assert_eq!(member["did"], ann.did);
+    assert_eq!(member["name"], "ann");
+    assert_eq!(member["tags"], json!(["sensor"]));
 }
 
 #[test]

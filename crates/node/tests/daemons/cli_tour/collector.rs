@@ -47,9 +47,10 @@ fn replace_collector(heading: &str, prepare: &str) {
         let (homes, wait) = match place {
             "# On the new collector" | "# On the standby" => ("new", ""),
             "# On each device" => ("early late", ""),
-            "# On each device, once it has linked" => {
-                ("early late", "retry shows collector-old $home contact list")
-            }
+            "# On each device, once it has linked" => (
+                "early late",
+                "retry overlane outbox read --to collector-old",
+            ),
             other => panic!("{other}"),
         };
         let commands = commands

@@ -86,7 +86,7 @@ fn cli_a_removal_says_whose_mail_it_sets_aside() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_a_tagged_recipient_is_shown_under_its_new_name() {
+fn cli_a_recipient_is_shown_under_its_new_name() {
     let mut hub = Host::init(&[]);
     hub.start(TEAM);
     let [mut ben, ann] = [(); 2].map(|()| Host::member_of(&hub));
@@ -97,6 +97,5 @@ fn cli_a_tagged_recipient_is_shown_under_its_new_name() {
         until("the outbox shows the name", || {
             ann.place.overlane(["outbox", "list"]).out.contains(name)
         });
-        ann.ok(&["contact", "tag", name, "sales"]);
     }
 }

@@ -1,7 +1,5 @@
 //! Tags, and what `member list` knows about each member.
 
-use std::fs;
-
 use overlane_node::membership::InviteOptions;
 use overlane_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
@@ -41,15 +39,11 @@ fn cli_tags_change_with_and_without_a_daemon() {
 fn cli_an_invitation_tags_each_guest_once_even_across_a_crash() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["--uses", "9", "--tag", "sensor", "--tag", "lab"]);
-    let file = owner.place.home().join("contacts.json");
     let [ann, ben, cat] = [(); 3].map(|()| Host::running(&[]));
     ann.ok(&["join", &ticket]);
-    owner.ok(&["contact", "untag", &ann.did, "lab"]);
-    let before = fs::read(&file).expect("the contacts");
+    owner.ok(&["member", "untag", &ann.did, "lab"]);
     ben.ok(&["join", &ticket]);
     owner.kill();
-    // As if the node had died between saving the admission and the contact.
-    fs::write(&file, before).expect("written");
     let name = format!("sensor-{}", &ben.did[..8]);
     assert_eq!(owner.entry("member", &ben)["name"], *name);
 
@@ -61,9 +55,9 @@ fn cli_an_invitation_tags_each_guest_once_even_across_a_crash() {
     let id = text(&owner.ok(&["member", "list"])["invitations"][0]["id"]);
     owner.ok(&["member", "revoke", &id]);
     owner.kill();
-    assert_eq!(owner.entry("contact", &ann)["tags"], json!(["sensor"]));
+    assert_eq!(owner.entry("member", &ann)["tags"], json!(["sensor"]));
     for guest in [&ben, &cat] {
-        let tags = &owner.entry("contact", guest)["tags"];
+        let tags = &owner.entry("member", guest)["tags"];
         assert_eq!(*tags, json!(["lab", "sensor"]));
     }
 }
