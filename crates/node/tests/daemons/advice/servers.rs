@@ -12,7 +12,10 @@ fn cli_a_laptop_adds_a_server_and_a_shop_waits_for_the_laptop() {
     let start = format!("start {}", laptop.ticket(&format!("hub --server {url}")));
     assert!(hub.ok(&start).contains("joined"));
     assert_eq!(hub.field("status", "/url"), url);
-    assert!(hub.ok("config get inbox.copies").contains("4096"));
+    assert!(
+        hub.paste("cat home/config.toml")
+            .contains("\ncopies = 4096")
+    );
     assert_eq!(hub.json("status")["peers"], serde_json::json!([]));
 
     let said = laptop.ok(&format!("invite --url {url}"));
@@ -47,7 +50,7 @@ fn cli_a_team_is_taken_off_its_server_as_advised() {
     let key = hub.0.dir.path().join("key").display().to_string();
     hub.paste(&hub.commands_of("governance")[0].replace("FILE", &key));
     laptop.sees("member list", "recovery key");
-    laptop.paste_from_afar(&super::hint(&said, "member recover").replace("FILE", &key));
+    laptop.paste_from_afar(&super::hint(&said, "member recover --keep").replace("FILE", &key));
     hub.passes("governance");
     assert_eq!(hub.field("member list", "/role"), "member");
     hub.refused("invite", "overlay/not_owner");
