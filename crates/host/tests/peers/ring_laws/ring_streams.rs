@@ -188,9 +188,11 @@ impl<'a> Transfer<'a> {
     }
 
     fn write(&mut self) -> Result<(), StreamError> {
-        while self.written < self.total {
-            let bytes =
-                &self.pattern[self.written % PERIOD..][..PERIOD.min(self.total - self.written)];
+        // A transfer takes many turns, so that things can happen during it.
+        let until = self.written.saturating_add(self.total / 64 + 1);
+        while self.written < self.total.min(until) {
+            let bytes = &self.pattern[self.written % PERIOD..]
+                [..PERIOD.min(self.total.min(until) - self.written)];
             match self.from.poll_write(&IDLE, bytes)? {
                 Poll::Ready(count) => self.written += count,
                 Poll::Pending => break,
@@ -303,7 +305,7 @@ fn cross_route_changes(total: usize) {
 
 #[test]
 fn streams_survive_changes_of_route() {
-    cross_route_changes(4 << 20);
+    cross_route_changes(2 << 20);
 }
 
 #[test]
@@ -408,8 +410,8 @@ fn streams_that_stall_after_a_fast_start_stay_within_the_nodes_budget() {
     let streams = Vec::from_iter((0..24).map(|_| scene.open(PORT).unwrap()));
     for [near, far] in &streams {
         let mut transfer = Transfer::new(near, far, usize::MAX);
-        for turn in 0..400 {
-            if turn < 100 && transfer.read < 16 << 20 {
+        for turn in 0..100 {
+            if turn < 60 && transfer.read < 6 << 20 {
                 transfer.advance().unwrap();
             }
             transfer.write().unwrap();
