@@ -244,7 +244,8 @@ fn cli_private_outsiders_are_refused_on_every_path() {
     let shared = text(&member.ok(&["share", &file.to_string_lossy()])["ticket"]);
     for (outsider, code, group) in [
         (&mut stranger, "overlay/not_member", &groups[0]),
-        (&mut reuser, "overlay/not_member", &groups[1]),
+        // The member forwards its claim, and returns the owner's verdict.
+        (&mut reuser, "overlay/invitation_used", &groups[1]),
         (&mut removed, "overlay/removed", &groups[2]),
     ] {
         // Link, by WebRTC and by WebSocket.
