@@ -92,7 +92,10 @@ def main() -> int:
         parser.error(f"unknown suite {unknown.pop()}; use {', '.join(SUITES)}")
     release = max((path.parent for path in ROOT.glob("compat/*/commit")), key=version_of)
     listed = tomllib.loads((release / BROKEN).read_text()) if (release / BROKEN).exists() else {}
-    archive = ["git", "archive", (release / "commit").read_text().strip(), "README.md", "docs"]
+    commit = (release / "commit").read_text().strip()
+    # Releases before 0.13.0 have no spec/, and `git archive` refuses a missing path.
+    listing = ["git", "ls-tree", "--name-only", commit, "README.md", "docs", "spec"]
+    archive = ["git", "archive", commit, *subprocess.check_output(listing, cwd=ROOT, text=True).split()]
     pages = subprocess.run(archive, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     status = 0
     with tempfile.TemporaryDirectory() as manual:

@@ -1,4 +1,4 @@
-"""Speaks just enough of docs/internals/object-sessions.md to store calls. The gate has no third-party libraries."""
+"""Speaks just enough of spec/object-sessions.md to store calls. The gate has no third-party libraries."""
 
 import io
 import socket

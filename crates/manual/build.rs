@@ -1,4 +1,4 @@
-//! Turns each Rust block of the README and the manual into a module. `MANUAL` names another directory with those pages.
+//! Turns each Rust block of the README and the two books into a module. `MANUAL` names another directory with those pages.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     println!("cargo::rerun-if-env-changed=MANUAL");
     let mut pages = Vec::new();
-    for name in ["README.md", "docs"] {
+    for name in ["README.md", "docs", "spec"] {
         let path = root.join(name);
         println!("cargo::rerun-if-changed={}", path.display());
         find_pages(&path, &mut pages)?;

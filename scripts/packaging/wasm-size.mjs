@@ -8,6 +8,6 @@ const [path, maxBytes = Infinity] = process.argv.slice(2);
 const wasm = readFileSync(path), compressedBytes = brotliCompressSync(wasm).length;
 console.error(`wasm: the module has ${wasm.length} bytes, and ${compressedBytes} with Brotli`);
 if (compressedBytes > Number(maxBytes)) {
-  console.error(`wasm: that is above the alarm at ${maxBytes}; "Build profiles" in docs/internals/checks.md says what makes the module grow`);
+  console.error(`wasm: that is above the alarm at ${maxBytes}; "Build profiles" in spec/checks.md says what makes the module grow`);
   process.exitCode = 1;
 }

@@ -1,4 +1,4 @@
-// What the tabs that share a node say to each other. docs/internals/browser-store.md describes the design.
+// What the tabs that share a node say to each other. spec/browser-store.md describes the design.
 import { convert, OverlaneError } from "../errors.js";
 
 /** @import { NodeOptions } from "../records.js" */

@@ -90,7 +90,7 @@
 //! `order`, `restored`, `idempotency`, `history` and `open` know earlier forms. The messages have one form only.
 //!
 //! The fields are those of [`Groups`], and `group` is an entry of its `groups`. The module `rows` has the stored forms,
-//! and `docs/internals/protocol-groups.md` describes the messages.
+//! and `spec/protocol-groups.md` describes the messages.
 //!
 //! | Fields | Content | Module | After a restart |
 //! |---|---|---|---|

@@ -3,7 +3,7 @@
 //! A message passes from the library's driver to its channel's drain and on to the link's driver,
 //! and its grant goes back. As separate tasks, these would migrate between idle workers on every
 //! message, and the handoffs would use most of the CPU time. On one task they wake only each other
-//! (`docs/internals/measuring.md`, lanes).
+//! (`spec/measuring.md`, lanes).
 //!
 //! Invariant (apart): a future that finishes, is cancelled or panics does not affect the others.
 

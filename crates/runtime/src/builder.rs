@@ -319,7 +319,7 @@ impl NodeBuilder {
     }
 
     /// Sets the STUN servers for NAT traversal, and the TURN servers that relay links which cannot
-    /// connect directly. `docs/reference/security.md` describes what a TURN server can see.
+    /// connect directly. `spec/behaviour/security.md` describes what a TURN server can see.
     ///
     /// # Errors
     /// [`IceServerError::TooMany`].

@@ -13,7 +13,7 @@
 //! | Keep the current value of each key | [`Node::create_table`] | [`Table`] has the calls |
 //! | Invite | [`Group::invite_all`] | [`invite`](Group::invite) and [`invite_host`](Group::invite_host) are its short forms |
 //!
-//! `docs/reference/security.md` describes what hosts and removed members can see.
+//! `spec/behaviour/security.md` describes what hosts and removed members can see.
 
 mod first_sync;
 mod follow;

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from .harness import REPOSITORY, Failure
 
-MEASURING = "docs/internals/measuring.md"
+MEASURING = "spec/measuring.md"
 QUOTES = Path(__file__).with_name("quotes.tsv")
 
 

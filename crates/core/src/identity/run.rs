@@ -378,7 +378,7 @@ pub(crate) mod tests {
 
     #[test]
     fn golden_run_of_the_specification() {
-        let page = include_str!("../../../../docs/internals/protocol-transactions.md");
+        let page = include_str!("../../../../spec/protocol-transactions.md");
         let page = String::from_iter(page.split_whitespace());
         let (signer, statements) = (signer(1), [[0; 32], [1; 32], [2; 32]]);
         let branches = statements.iter().map(Branch::single).collect();

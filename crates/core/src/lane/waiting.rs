@@ -2,7 +2,7 @@
 //!
 //! Small frames are copied into contiguous blocks, from which batches are written. If each kept its
 //! producer's allocation, the link's driver would free it, usually on another thread, and the two
-//! would contend for the allocator's locks on every message (`docs/internals/measuring.md`, lanes).
+//! would contend for the allocator's locks on every message (`spec/measuring.md`, lanes).
 //!
 //! Invariant (bounded overhead): the blocks' capacity is at most 4/3 of their frames, plus three
 //! blocks.

@@ -1,4 +1,4 @@
-//! The signed values of a private overlay, specified in `docs/internals/protocol-overlays.md`.
+//! The signed values of a private overlay, specified in `spec/protocol-overlays.md`.
 //!
 //! One account, the owner, decides who is a member. It hands out an [`Invitation`], and the invited
 //! account presents a [`Claim`] on it. The owner then lists the account in its [`Roster`] and gives

@@ -98,7 +98,7 @@ fn every_invariant_of_a_paper_has_a_test() {
 
 #[test]
 fn every_paper_is_in_the_index_and_cites_its_sources() {
-    let index = fs::read_to_string(root().join("docs/internals/papers.md")).unwrap();
+    let index = fs::read_to_string(root().join("spec/papers.md")).unwrap();
     for paper in files(&root().join("papers"), ".tex") {
         let name = paper.file_name().unwrap().to_string_lossy();
         assert!(index.contains(&format!("/papers/{name})")), "{name}");
@@ -143,7 +143,7 @@ fn part<'a>(text: &'a str, heading: &str) -> &'a str {
 
 /// One protocol page, by its topic.
 fn topic(name: &str) -> String {
-    fs::read_to_string(root().join(format!("docs/internals/protocol-{name}.md"))).unwrap()
+    fs::read_to_string(root().join(format!("spec/protocol-{name}.md"))).unwrap()
 }
 
 /// All protocol pages as one text, except those on these topics.
@@ -153,7 +153,7 @@ fn pages_without(topics: &[&str]) -> String {
         let topic = name.strip_prefix("protocol");
         topic.is_some_and(|it| !topics.contains(&it.trim_start_matches('-')))
     };
-    let pages = files(&root().join("docs"), ".md")
+    let pages = files(&root().join("spec"), ".md")
         .into_iter()
         .filter(wanted);
     pages.map(|it| fs::read_to_string(it).unwrap()).collect()
@@ -192,11 +192,11 @@ fn the_pages_name_every_context_and_only_codes_that_exist() {
     let contexts = quoted(&source, is_context);
     assert!(contexts.len() > 10, "{contexts:?}");
     let named: BTreeSet<_> = page.split('`').skip(1).step_by(2).collect();
-    let formats = fs::read_to_string(root().join("docs/internals/store-format.md")).unwrap();
+    let formats = fs::read_to_string(root().join("spec/store-format.md")).unwrap();
     for name in &contexts {
         assert!(
             named.contains(name) || spans(&formats).any(|span| span == *name),
-            "{name} is on none of the pages in docs/internals: describe it there"
+            "{name} is on none of the pages in spec/: describe it there"
         );
     }
     let areas: BTreeSet<_> = codes
@@ -250,7 +250,7 @@ fn assert_named_files_exist(page: &str) {
 
 #[test]
 fn every_rule_names_files_and_tests_that_exist() {
-    let page = fs::read_to_string(root().join("docs/internals/rules.md")).unwrap();
+    let page = fs::read_to_string(root().join("spec/rules.md")).unwrap();
     assert_named_files_exist(&page);
     let tests = tests();
     for heading in [
@@ -277,7 +277,7 @@ fn every_rule_names_files_and_tests_that_exist() {
 
 #[test]
 fn every_test_that_the_page_of_security_names_exists() {
-    let page = fs::read_to_string(root().join("docs/reference/security.md")).unwrap();
+    let page = fs::read_to_string(root().join("spec/behaviour/security.md")).unwrap();
     assert_named_files_exist(&page);
     let tests = tests();
     // The page's other identifiers, such as counters, have at most three words.

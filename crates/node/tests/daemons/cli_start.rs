@@ -203,10 +203,10 @@ fn cli_start_rotates_the_log_of_a_running_node() {
 
 /// The manual's TOML blocks, and the `key = value` spans whose key is a configuration key.
 fn config_examples() -> Vec<String> {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut examples = Vec::new();
     for name in crate::cli_tour::pages() {
-        let page = fs::read_to_string(docs.join(name)).expect("a page");
+        let page = fs::read_to_string(root.join(name)).expect("a page");
         for (at, part) in page.split("```").enumerate() {
             if at % 2 == 1 {
                 let block = part.strip_prefix("toml\n");

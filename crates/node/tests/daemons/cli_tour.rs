@@ -13,6 +13,9 @@ use crate::support::workspace;
 
 const README: &str = include_str!("../../../../README.md");
 
+/// The folders of the manual and the specification.
+const BOOKS: [&str; 2] = ["docs", "spec"];
+
 /// The marker that follows each block of commands in the output.
 const MARK: &str = "-- end of block --";
 
@@ -85,7 +88,7 @@ fn own_address() -> String {
 #[test]
 #[ignore = "slow"]
 fn cli_tour_prints_what_the_page_shows() {
-    let blocks = blocks(&example_page("docs/tutorial/tour.md"));
+    let blocks = blocks(&with_reserved_ports(&example_page("docs/tutorial/tour.md")));
     assert!(blocks.len() > 15, "{blocks:?}");
     run(&blocks);
 }
@@ -227,7 +230,11 @@ fn cli_guide_examples_work_as_printed() {
     if is_of_a_release() {
         sections.push(("recovery", "Example"));
     } else {
-        sections.extend([("backups", "When a store fails"), ("rooms", "Example")]);
+        sections.extend([
+            ("backups", "When a store fails"),
+            ("rooms", "Example"),
+            ("tables", "Example"),
+        ]);
     }
     for (guide, heading) in sections {
         // scripts/checks/examples needs the name of every example that fails.
@@ -251,12 +258,35 @@ fn run_section(guide: &str, heading: &str) {
     let start = format!("\n## {heading}\n");
     let (_, section) = page.split_once(&start).expect("the section");
     let (section, _) = section.split_once("\n## ").expect("a later section");
-    let blocks = blocks(section);
+    let blocks = blocks(&with_reserved_ports(section));
     assert!(
         blocks.iter().any(|block| block.printed.is_some()),
         "{guide} shows no output under {heading}"
     );
     run(&blocks);
+}
+
+/// Gives each node a reserved port at its first start, if the commands stop a node. Another test could otherwise take
+/// the default port of the stopped node.
+fn with_reserved_ports(commands: &str) -> String {
+    if is_of_a_release() || !commands.contains(" stop") {
+        return commands.to_owned();
+    }
+    let mut started = BTreeSet::new();
+    let mut changed = String::new();
+    for line in commands.lines() {
+        changed.push_str(line);
+        if let Some((node, options)) = line.split_once(" start")
+            && node.starts_with("overlane")
+            && started.insert(node)
+            && !options.contains("--listen")
+        {
+            let address = crate::ports::reserved_address();
+            changed.push_str(&format!(" --listen {address}"));
+        }
+        changed.push('\n');
+    }
+    changed
 }
 
 /// A package holds no other page, and a registry cannot resolve a relative link.
@@ -293,7 +323,7 @@ pub(crate) fn example_page(path: &str) -> String {
 }
 
 fn read_page(name: &str) -> String {
-    fs::read_to_string(workspace().join("docs").join(name)).expect("a page")
+    fs::read_to_string(workspace().join(name)).expect("a page")
 }
 
 /// Runs the blocks in one shell, in a temporary home and on a private loopback address.
@@ -362,12 +392,23 @@ fn a_page_that_shows_something_else_is_noticed() {
     assert!(!matches("exact", "exactly"));
 }
 
-/// The pages of the manual, by their paths below docs/.
+/// The pages of both books, by their paths in the workspace.
 pub(crate) fn pages() -> BTreeSet<String> {
+    let mut pages = BTreeSet::new();
+    for book in BOOKS {
+        for name in pages_of(book) {
+            pages.insert(format!("{book}/{name}"));
+        }
+    }
+    pages
+}
+
+/// The pages of one book, by their paths below its folder.
+fn pages_of(book: &str) -> BTreeSet<String> {
     let mut pages = BTreeSet::new();
     let mut folders = vec![String::new()];
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(workspace().join("docs").join(&folder)).expect("the folder") {
+        for entry in fs::read_dir(workspace().join(book).join(&folder)).expect("the folder") {
             let entry = entry.expect("an entry");
             let name = format!("{folder}{}", entry.file_name().to_string_lossy());
             if entry.path().is_dir() {
@@ -443,16 +484,16 @@ fn dead_links(path: &Path, page: &str) -> Vec<String> {
 
 #[test]
 fn every_page_is_in_the_book_once() {
-    let summary = fs::read_to_string(workspace().join("docs/SUMMARY.md")).expect("the summary");
-    let listed = links(&summary);
-    let set: BTreeSet<String> = listed.iter().cloned().collect();
-    assert_eq!(set.len(), listed.len(), "a page is there twice: {listed:?}");
-    assert_eq!(set, pages());
+    for book in BOOKS {
+        let listed = links(&read_page(&format!("{book}/SUMMARY.md")));
+        let set: BTreeSet<String> = listed.iter().cloned().collect();
+        assert_eq!(set.len(), listed.len(), "a page is there twice: {listed:?}");
+        assert_eq!(set, pages_of(book));
+    }
 }
 
 #[test]
 fn every_link_of_the_documents_leads_somewhere() {
-    let docs = pages().into_iter().map(|name| format!("docs/{name}"));
     let others = [
         "README.md",
         "ARCHITECTURE.md",
@@ -464,7 +505,7 @@ fn every_link_of_the_documents_leads_somewhere() {
         "papers/invariants.md",
     ];
     let mut seen = 0;
-    for name in docs.chain(others.map(str::to_owned)) {
+    for name in pages().into_iter().chain(others.map(str::to_owned)) {
         let path = workspace().join(&name);
         let page = fs::read_to_string(&path).expect("a page");
         seen += links(&page).len();
@@ -476,7 +517,7 @@ fn every_link_of_the_documents_leads_somewhere() {
 
 #[test]
 fn a_link_that_leads_nowhere_is_noticed() {
-    let path = workspace().join("docs/internals/simulator.md");
-    let page = "[a](../guides/operating.md) [b](nowhere.md) [c](protocol.md#pages) [d](protocol.md#no) `[e](f.md)` [g](https://h)";
+    let path = workspace().join("spec/simulator.md");
+    let page = "[a](../docs/guides/operating.md) [b](nowhere.md) [c](protocol.md#pages) [d](protocol.md#no) `[e](f.md)` [g](https://h)";
     assert_eq!(dead_links(&path, page), ["nowhere.md", "protocol.md#no"]);
 }

@@ -69,7 +69,7 @@ fn exported(source: &str) -> Vec<&str> {
 #[test]
 fn rustdoc_lists_as_stable_what_the_manual_shows() {
     let mut pages = vec![include_str!("../../../../README.md").to_owned()];
-    for directory in ["docs/tutorial", "docs/guides", "docs/reference"] {
+    for directory in ["docs", "spec/behaviour"] {
         pages.extend(texts(directory, "md"));
     }
     let code = Vec::from_iter(pages.iter().flat_map(|page| rust_of(page)));

@@ -9,7 +9,7 @@
 //! A `snapshot` compacts the journal while it runs, and its directory lists the records that must
 //! exist. A damaged record is reported, kept and never overwritten, and affects no other.
 //!
-//! `docs/internals/store-format.md` specifies the format.
+//! `spec/store-format.md` specifies the format.
 
 mod admin;
 mod bad;

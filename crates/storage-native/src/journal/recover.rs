@@ -5,7 +5,7 @@
 //! back committed admissions.
 //!
 //! A bad frame with no successor is treated as never committed. It could also be a committed frame
-//! that was damaged before it was sealed; `docs/internals/store-format.md` states this remaining risk.
+//! that was damaged before it was sealed; `spec/store-format.md` states this remaining risk.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 //! The frames of the log. Each holds one commit, and is padded to whole blocks so that no
-//! write touches an earlier frame. `docs/internals/store-format.md` has the layout.
+//! write touches an earlier frame. `spec/store-format.md` has the layout.
 
 use overlane_core::store::queue::Changes;
 use twox_hash::XxHash3_128;

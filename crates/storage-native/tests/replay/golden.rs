@@ -1,4 +1,4 @@
-//! Pins the on-disk format of `docs/internals/store-format.md`. Changing one byte changes these hashes, and
+//! Pins the on-disk format of `spec/store-format.md`. Changing one byte changes these hashes, and
 //! is an incompatible format change.
 
 use overlane_storage_native::testkit::scenario::{self, Owner};

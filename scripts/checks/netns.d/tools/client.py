@@ -1,4 +1,4 @@
-"""A minimal client of docs/internals/protocol.md that shares no code with the node.
+"""A minimal client of spec/protocol.md that shares no code with the node.
 
     client.py aiortc|chromium|firefox URL DID
 

@@ -2,7 +2,7 @@
 
 use super::frames::golden_vectors;
 
-const PAGE: &str = include_str!("../../../../../docs/internals/protocol-links.md");
+const PAGE: &str = include_str!("../../../../../spec/protocol-links.md");
 const INVARIANTS: &str = include_str!("../../../../../papers/invariants.md");
 
 /// The section of `text` under this second-level heading.

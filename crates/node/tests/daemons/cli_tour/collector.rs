@@ -39,7 +39,7 @@ overlane config show | grep ^profile
 "#;
 
 fn replace_collector(heading: &str, prepare: &str) {
-    let page = read_page("guides/runbook.md");
+    let page = read_page("docs/guides/runbook.md");
     let (_, section) = page.split_once(&format!("\n### {heading}\n")).unwrap();
     let mut steps = blocks(section.split("\n##").next().unwrap());
     for step in &mut steps {

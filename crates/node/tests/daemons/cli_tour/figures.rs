@@ -2,7 +2,7 @@
 
 use super::README;
 
-const MEASURING: &str = include_str!("../../../../../docs/internals/measuring.md");
+const MEASURING: &str = include_str!("../../../../../spec/measuring.md");
 const CAPACITY: &str = include_str!("../../../../../docs/reference/capacity.md");
 const QUOTES: &str = include_str!("../../../../../scripts/measurements/figures/quotes.tsv");
 
