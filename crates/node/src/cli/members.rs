@@ -128,9 +128,14 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             output.answer(&report, |_| {
                 format!("{} is no longer an administrator", did.trim())
             })?;
+            super::groups::tagged::warn_of_waiting(home);
         }
         Member::RecoveryKey { file } => return recovery::create(home, file, output),
-        Member::Recover { file, keep } => return recovery::recover(home, file, *keep, output),
+        Member::Recover { file, keep } => {
+            let done = recovery::recover(home, file, *keep, output)?;
+            super::groups::tagged::warn_of_waiting(home);
+            return Ok(done);
+        }
         Member::Revoke { id } => {
             let id = invitation_id(id)?;
             let report = request::send(
@@ -166,7 +171,8 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
 }
 
 fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
-    const REVOKED: &str = "any files and objects that only members could use are revoked";
+    const REVOKED: &str =
+        "any files and objects that only members could use are revoked, and no port is exposed";
     let overlane = &output.overlane;
     let own = home.account_key()?.0.did();
     let owner = home

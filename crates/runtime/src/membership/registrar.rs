@@ -7,8 +7,8 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,6 +17,7 @@ use overlane_core::overlay::{
     Charter, Credential, Invitation, InvitationId, SignedNames, SignedRoster,
 };
 use overlane_core::{Coded, Did};
+use overlane_home::HomeDir;
 use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::{Gate, OtherProtocol};
@@ -26,14 +27,15 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::refusals::{Refusals, RefusedNode};
+use super::servers::has_reusable_ticket;
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
 use super::start::refuse_restored_founder;
 use super::{
     Choice, Denied, IssuedInvitation, Membership, MembershipError, MembershipStore, Name,
     OverlaySettings, at_start,
 };
-use crate::contacts::{Contacts, name_inviter, valid_name};
-use crate::runtime::{Clock, Identity, WeakDriver};
+use crate::contacts::{ContactList, Contacts, name_inviter, valid_name};
+use crate::runtime::{Clock, Identity, Waits, WeakDriver};
 
 /// The delay before a failed save is retried.
 pub(super) const SAVE_RETRY: Duration = Duration::from_secs(5);
@@ -59,6 +61,8 @@ struct Shared {
     directory_due: Notify,
     refusal: Mutex<Option<(String, String)>>,
     refused_nodes: Mutex<Refusals>,
+    /// Set before the first handshake.
+    waits: OnceLock<Waits>,
     /// Wakes [`Registrar::run`].
     wake: Notify,
 }
@@ -119,6 +123,7 @@ impl Registrar {
             directory_due: Notify::new(),
             refusal: Mutex::default(),
             refused_nodes: Mutex::default(),
+            waits: OnceLock::new(),
             wake: Notify::new(),
         }))
     }
@@ -146,10 +151,16 @@ impl Registrar {
                 if disk.store.as_ref().is_some_and(|store| store.is_confined()) {
                     membership.confine();
                 }
-                shared
+                if shared
                     .contacts
-                    .list()
-                    .label_old_tickets(&mut membership, Clock::wall_ms());
+                    .home()
+                    .is_some_and(HomeDir::has_published_guests)
+                {
+                    shared
+                        .contacts
+                        .list()
+                        .label_old_tickets(&mut membership, Clock::wall_ms());
+                }
                 disk.invitations = invitations_of(&membership);
                 if saved.as_ref() != Some(&membership) {
                     disk.save(&membership)?;
@@ -164,6 +175,11 @@ impl Registrar {
         };
         this.with_disk(load).await?;
         Ok(this)
+    }
+
+    /// Lets admissions wait for the changes that this node has missed.
+    pub(crate) fn follow_readiness(&self, waits: Waits) {
+        let _ = self.0.waits.set(waits);
     }
 
     pub(crate) fn gate(&self) -> &Gate {
@@ -363,8 +379,15 @@ impl Registrar {
         peer: Did,
         credential: Option<Credential>,
     ) -> Result<Credential, Denied> {
+        // Another administrator may have ended the ticket while this node was off, by removing an account that has it.
+        if let Some((team, shown)) = self.gate().current().zip(credential.as_ref())
+            && has_reusable_ticket(&team, peer, shown)
+            && let Some(waits) = self.0.waits.get()
+        {
+            waits.ready().await;
+        }
         let current = self.gate().current();
-        let judge = judging(peer, credential.clone());
+        let judge = judging(peer, credential.clone(), self.contacts().list());
         if let (answer, None) = self.0.attempt(current.as_deref(), judge).map_err(denial)? {
             return Ok(answer);
         }
@@ -464,7 +487,7 @@ impl Shared {
         let answers = self.commit(disk, |current| {
             let (mut answers, mut next) = (Vec::new(), None);
             for offer in &offers {
-                let judge = judging(offer.peer, offer.credential.clone());
+                let judge = judging(offer.peer, offer.credential.clone(), self.contacts.list());
                 let judged = self.attempt(next.as_ref().or(current), judge);
                 answers.push(judged.map_err(denial).map(|(answer, changed)| {
                     next = changed.or(next.take());
@@ -550,7 +573,8 @@ impl Admission for Registrar {
         let judged = if current.is_owner() || current.is_admin() {
             self.decide_offer(peer, credential).await
         } else {
-            self.adopt(judging(peer, credential)).await
+            self.adopt(judging(peer, credential, self.contacts().list()))
+                .await
         };
         let answer = judged.inspect_err(|denied| {
             self.0.refused_nodes.lock().note(RefusedNode {
@@ -640,15 +664,18 @@ fn invitations_of(membership: &Membership) -> HashSet<InvitationId> {
 fn judging(
     peer: Did,
     credential: Option<Credential>,
+    contacts: Arc<ContactList>,
 ) -> impl FnOnce(&mut Membership, &Signer) -> Result<Credential, MembershipError> + Send {
     move |membership, signer| {
         // Only a claim can need the name, whose shape takes time to compute.
         let joining = credential.as_ref().filter(|shown| shown.claim.is_some());
         let name = joining.and_then(|shown| valid_name(shown.name.as_deref()?).ok());
+        let name = name.as_deref().map(Name::new);
+        let name = name.filter(|name| !contacts.reserves(name, peer, membership));
         Ok(membership.accept_offer(
             peer,
             credential.as_ref(),
-            name.as_deref().map(Name::new).as_ref(),
+            name.as_ref(),
             signer,
             Clock::wall_ms(),
         )?)
