@@ -10,9 +10,9 @@ export interface OpenOptions {
   listen?: string | undefined;
   /** Lets anyone who knows the node's URL join it and send to it. Otherwise a new home founds a team. */
   open?: boolean | undefined;
-  /** Makes a new home the owner of a private overlay without a team's settings. */
+  /** The same as `team`. */
   private?: boolean | undefined;
-  /** Like `private`, with published names and a week of held mail. A started daemon's home saves it, like `--team`. */
+  /** Makes the home the owner of a team. A started daemon's home saves it, like `--team`. */
   team?: boolean | undefined;
   /** Configuration keys of a started daemon, as for `overlane run --set`. A running daemon keeps its own. */
   settings?: Record<string, string> | undefined;

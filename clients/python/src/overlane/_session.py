@@ -41,9 +41,9 @@ class NodeOptions(TypedDict, total=False):
     open: bool
     """Lets anyone who knows the node's URL join it and send to it. Otherwise a new home founds a team."""
     private: bool
-    """Makes a new home the owner of a private overlay without a team's settings."""
+    """The same as `team`."""
     team: bool
-    """Like `private`, with published names and a week of held mail. A started daemon's home saves it, like `--team`."""
+    """Makes the home the owner of a team. A started daemon's home saves it, like `--team`."""
     settings: Mapping[str, str]
     """Configuration keys of a started daemon, as for `overlane run --set`. A running daemon keeps its own."""
     program: str | os.PathLike[str]
