@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 const LIST: &str = include_str!("../../src/stable.md");
 
 /// Words that the manual's Rust uses for something other than the runtime's item of that name.
-const HOMONYMS: &str = "Call Event at bytes discard get group lease limits lock mailbox private readmit refused \
-    relay repair shared state tag try_next verify wait";
+const HOMONYMS: &str = "Call Event at broken bytes changes discard get group lease limits lock mailbox private \
+    public_url readmit refused relay repair server shared state table tag try_next verify wait";
 
 /// The text of every file below a directory of the workspace.
 fn texts(directory: impl AsRef<Path>, extension: &str) -> Vec<String> {
