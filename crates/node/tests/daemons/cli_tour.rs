@@ -177,6 +177,7 @@ fn cli_readme_commands_work_as_printed() {
         block.commands = (lines.join("\n"))
             .replace("# On Ben's machine", "export OVERLANE_HOME=ben")
             .replace("# On Ann's machine", "export OVERLANE_HOME=ann")
+            .replace("# On Cem's machine", "export OVERLANE_HOME=cem")
             .replace("# On the server", "export OVERLANE_HOME=server")
             .replace("TICKET", "$ticket");
     }
