@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 const LIST: &str = include_str!("../../src/stable.md");
 
 /// Words that the manual's Rust uses for something other than the runtime's item of that name.
-const HOMONYMS: &str = "Call Event at broken bytes discard get group lease limits lock mailbox private readmit refused \
-    relay repair shared state tag try_next verify wait";
+const HOMONYMS: &str = "Call Event at broken bytes changes discard get group lease limits lock mailbox private \
+    public_url readmit refused relay repair server shared state table tag try_next verify wait";
 
 /// The text of every file below a directory of the workspace.
 fn texts(directory: impl AsRef<Path>, extension: &str) -> Vec<String> {
@@ -69,7 +69,7 @@ fn exported(source: &str) -> Vec<&str> {
 #[test]
 fn rustdoc_lists_as_stable_what_the_manual_shows() {
     let mut pages = vec![include_str!("../../../../README.md").to_owned()];
-    for directory in ["docs/tutorial", "docs/guides", "docs/reference"] {
+    for directory in ["docs", "spec/behaviour"] {
         pages.extend(texts(directory, "md"));
     }
     let code = Vec::from_iter(pages.iter().flat_map(|page| rust_of(page)));
