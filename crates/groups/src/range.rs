@@ -193,7 +193,8 @@ impl Groups {
     ) -> Result<Option<u64>, GroupsError> {
         let next_seq = self.logs.next_seq(&log);
         let is_new = self.check(next_seq)? == 1;
-        if !is_new && self.is_table(&log) {
+        // A newcomer to a table asks where the host's copy ends too, or it would have no bookmark to return to.
+        if self.is_table(&log) && (!is_new || located.is_none()) {
             // Between two syncs of one link, comparing the recent entries costs less.
             let located = located.filter(|located| is_return && located.start.seq > 0);
             return located.map_or(Ok(None), |located| self.table_catch_up_from(&log, &located));

@@ -249,6 +249,10 @@ impl Groups {
         {
             let row = key(TABLE_BOOKMARK_ROWS, log, &host.0);
             self.logs.put_row(row, Some(to_vec(&BookmarkRow(end))));
+            // That makes this flush commit again. The next one may be minutes away.
+            if let Some(group) = self.groups.get_mut(log) {
+                group.order.wake();
+            }
         }
     }
 
