@@ -197,7 +197,7 @@ pub(in crate::cli) struct GroupInvite {
     /// One or more accounts: contact names, or any identifiers from `overlane id`
     #[arg(required_unless_present_any = ["tag", "all"])]
     pub(in crate::cli) account: Vec<String>,
-    /// Invite every contact that has this tag now; one ticket serves them all
+    /// Invite every member or contact that has this tag now; one ticket serves them all
     #[arg(long, conflicts_with = "account")]
     pub(in crate::cli) tag: Option<String>,
     /// Invite every present member of the private overlay; repeat it for later ones

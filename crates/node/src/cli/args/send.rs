@@ -45,7 +45,7 @@ pub(in crate::cli) struct Send {
     /// code 1 if any has failed.
     #[arg(long, conflicts_with_all = ["tag", "lines", "receipt", "receipt_file"])]
     pub(in crate::cli) all: bool,
-    /// Like --all, for every contact with this tag
+    /// Like --all, for every member or contact with this tag
     #[arg(long, value_name = "TAG", conflicts_with_all = ["lines", "receipt", "receipt_file"])]
     pub(in crate::cli) tag: Option<String>,
     /// Send this file with its name, or - for standard input
