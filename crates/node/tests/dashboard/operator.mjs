@@ -135,6 +135,9 @@ await test("with the keyboard alone, a newcomer is invited by name, joins with t
     await page.keyboard.type("anna");
     await page.keyboard.press("Enter");
     await shows("#contacts", /anna/);
+    // A join makes no contact.
+    await hub.overlane("contact", "add", "anna", "anna");
+    await page.getByRole("button", { name: "Remove anna", exact: true }).waitFor();
     await activate("Remove anna");
     await shows("#dialog", /keeps the name/);
     await page.keyboard.press("Enter");
@@ -247,6 +250,7 @@ await test("sent messages show their text, can be cancelled or retried, and leav
 });
 
 await test("an error names a member", async () => {
+  await hub.overlane("contact", "add", "pump", "pump");
   await press("Add contact");
   await page.getByLabel("Name", { exact: true }).fill("pump");
   await page.getByLabel("DID or ticket").fill("07".repeat(20));
