@@ -124,6 +124,10 @@ impl Pipe {
         self.credit_bytes - CREDIT_FIRST_BYTES + self.unsent.len().saturating_sub(UNSENT_MIN_BYTES)
     }
 
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.unsent.len()
+    }
+
     pub(super) fn buffered_bytes(&self) -> usize {
         self.unsent.len() + self.unread.len()
     }

@@ -36,6 +36,11 @@ const RELAYED_FRAMES_MAX: usize = 48;
 
 const _: () = assert!(RELAYED_FRAMES_MAX < FORWARDED_MAX);
 
+/// Keystrokes and credit do not wait for a window that a transfer has filled. These are the size of their frames, and
+/// about how many may exceed the window.
+pub(super) const SMALL_BYTES: usize = 1_024;
+const SMALL_FRAMES: u64 = 4;
+
 /// While it owes this many resets, a session takes no parts, each of which could add one.
 const RESETS_MAX: usize = 1_024;
 
@@ -195,17 +200,25 @@ impl Session {
         }
     }
 
-    fn has_room(&self) -> bool {
+    /// Whether a frame of this size may leave. A full window still takes a few small ones.
+    fn has_room(&self, bytes: usize) -> bool {
+        let mut limit = self.window.bytes();
+        if bytes <= SMALL_BYTES {
+            // The last large frame may have crossed the window.
+            limit += self.window.frame_bytes() + SMALL_FRAMES * OVERHEAD_BYTES;
+        }
         self.route.is_some_and(|route| {
-            self.load_bytes < self.window.bytes()
-                && !(route.is_relayed && self.transmitted >= RELAYED_FRAMES_MAX)
+            self.load_bytes < limit && !(route.is_relayed && self.transmitted >= RELAYED_FRAMES_MAX)
         })
     }
 
     /// The size that new parts may have, if the window takes any.
     pub(super) fn frame_room(&self) -> Option<usize> {
-        let has_room = self.has_room() && self.transmitted == self.flights.len();
-        has_room.then(|| self.window.frame_bytes() as usize)
+        if self.transmitted < self.flights.len() {
+            return None;
+        }
+        let sizes = [self.window.frame_bytes() as usize, SMALL_BYTES / 2];
+        sizes.into_iter().find(|bytes| self.has_room(*bytes))
     }
 
     /// Gives encoded parts the next position.
@@ -226,7 +239,7 @@ impl Session {
     /// The next frame with parts, if the window takes one.
     pub(super) fn poll_flight(&mut self, now_ms: u64) -> Option<Vec<u8>> {
         let index = self.transmitted;
-        if !self.has_room() {
+        if !self.has_room(self.flights.get(index)?.parts.len()) {
             return None;
         }
         let flight = self.flights.get_mut(index)?;
@@ -239,7 +252,7 @@ impl Session {
             self.arm_probe(now_ms);
         }
         // A lone frame that fills the window must not wait for a second one.
-        let wants_ack = self.transmitted == 1 && !self.has_room();
+        let wants_ack = self.transmitted == 1 && !self.has_room(usize::MAX);
         Some(self.seal(Some(index), wants_ack, now_ms))
     }
 

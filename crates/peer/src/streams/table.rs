@@ -11,7 +11,7 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::Writer;
 
 use super::pipe::{CREDIT_FIRST_BYTES, Pipe, Stage, UNSENT_MIN_BYTES};
-use super::session::Session;
+use super::session::{SMALL_BYTES, Session};
 use super::window::{FRAME_MIN_BYTES, WINDOW_MIN_BYTES};
 use super::{Callers, StreamError};
 
@@ -295,7 +295,7 @@ impl Table {
             loop {
                 if let Some(mut room) = session.frame_room() {
                     if spare_bytes < room && session.held_bytes() < SESSION_SHARE_BYTES {
-                        room = FRAME_MIN_BYTES as usize;
+                        room = room.min(FRAME_MIN_BYTES as usize);
                     } else if spare_bytes < room {
                         break;
                     }
@@ -333,7 +333,9 @@ fn fill(session: &mut Session, streams: &mut OrderedMap<u64, Entry>, room: usize
         }
         let waiting = session.streams.values().filter_map(|handle| {
             let pipe = &streams.get(handle)?.pipe;
-            pipe.has_part().then_some((pipe.turn, *handle))
+            // A small frame is only for a stream that it leaves with nothing to send.
+            let fits = room > SMALL_BYTES || pipe.unsent_bytes() <= room;
+            (fits && pipe.has_part()).then_some((pipe.turn, *handle))
         });
         let Some(entry) = waiting
             .min()

@@ -5,7 +5,7 @@
 //! measure the path again.
 
 /// The queueing delay that a busy session aims at.
-const QUEUE_MS: u64 = 25;
+const QUEUE_MS: u64 = 20;
 
 /// A frame holds the data of this long, because an interactive stream must wait behind it.
 const FRAME_MS: u64 = 10;
@@ -86,7 +86,7 @@ impl Window {
     }
 
     pub(super) fn frame_bytes(&self) -> u64 {
-        let span_ms = self.base_ms.unwrap_or(0) + QUEUE_MS + 2 * FRAME_MS;
+        let span_ms = self.base_ms.unwrap_or(0) + QUEUE_MS + FRAME_MS;
         (self.bytes * FRAME_MS / span_ms).clamp(FRAME_MIN_BYTES, FRAME_MAX_BYTES)
     }
 
@@ -141,10 +141,11 @@ impl Window {
         if !self.is_starting && self.rounds > 0 && 2 * self.round.load_bytes >= self.bytes {
             // A lane that repairs a lost packet delays what follows by about a round trip. A queue's delay is steady.
             let jitter_ms = (self.round.longest_ms - quickest.round_trip_ms).min(base_ms);
-            let target_ms = base_ms + QUEUE_MS + jitter_ms / 2;
-            // Two more frames allow for the time that a frame takes to cross each hop.
+            // Only on a fast path are losses so many in a round that even its quickest frame waits for a repair.
+            let target_ms = base_ms + QUEUE_MS + jitter_ms * self.frame_bytes() / FRAME_MAX_BYTES;
+            // One more frame allows for the acknowledgements, which come for two at once.
             let fitting = quickest.load_bytes * target_ms / quickest.round_trip_ms.max(1)
-                + 2 * self.frame_bytes();
+                + self.frame_bytes();
             // The samples are a round old, so a full step would overshoot.
             let next = (self.bytes + fitting.min(2 * self.bytes)) / 2;
             // If any frame has met no queue, the delay of the others came from pauses.

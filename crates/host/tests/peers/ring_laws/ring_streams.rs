@@ -404,6 +404,27 @@ fn streams_that_stall_hold_up_no_other_and_take_bounded_memory() {
 }
 
 #[test]
+fn streams_of_keystrokes_pass_a_window_that_a_transfer_has_filled() {
+    let mut scene = Scene::new();
+    let bulk = scene.open(PORT).unwrap();
+    let [near, far] = scene.open(PORT).unwrap();
+    // No acknowledgement returns, because the server takes no input.
+    scene.mesh.idle.insert(SERVER);
+    write(&bulk[0], &[0; 64 * 1024]);
+    scene.run(TURN_MS);
+    scene.mesh.overheard = Some((CALLER, Vec::new()));
+    scene.run(TURN_MS);
+    let frames = |scene: &Scene| scene.mesh.overheard.as_ref().unwrap().1.len();
+    assert_eq!(frames(&scene), 0);
+    write(&near, b"k");
+    scene.run(TURN_MS);
+    assert_eq!(frames(&scene), 1);
+    scene.mesh.idle.clear();
+    scene.run(5_000);
+    assert_eq!(drain(&far), (1, "open"));
+}
+
+#[test]
 #[ignore = "slow"]
 fn streams_that_stall_after_a_fast_start_stay_within_the_nodes_budget() {
     let mut scene = Scene::new();
