@@ -2,7 +2,7 @@
 
 hub       was restored; saves changes beside a read-only configuration
 pump      has evicted own posts that the hub has lost, and has yet to audit them
-valve     has a certificate with a later name and a withdrawn tag, which no longer counts, and has not met the restored hub
+valve     has an obsolete certificate with a later name and a withdrawn tag, and has not met the restored hub
 
 Each group store also has the row of its clock. Up to 0.11.0, a restore suspended nothing, and was left unconfirmed.
 """

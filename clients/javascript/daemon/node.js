@@ -233,9 +233,9 @@ export class OverlaneNode {
    * @param {ReplaceOptions} [options]
    * @returns {Promise<Replacement>}
    */
-  async replaceMember(member, { keepTicket, expiresMs, urls, ...unknown } = {}) {
+  async replaceMember(member, { keepTicket, expiresMs, urls, server, ...unknown } = {}) {
     refuseUnknown("replaceMember", unknown);
-    const json = { member, keep_invitation: keepTicket, lifetime_ms: expiresMs, urls };
+    const json = { member, keep_invitation: keepTicket, lifetime_ms: expiresMs, urls, server };
     return reports.replacement(await this.#api.call("POST", "/v1/overlay/replace", { json }));
   }
 

@@ -76,7 +76,7 @@ export interface Member {
   lastSeenMs?: number;
 }
 
-export interface ReplaceOptions extends Pick<InviteOptions, "expiresMs" | "urls"> {
+export interface ReplaceOptions extends Pick<InviteOptions, "expiresMs" | "server" | "urls"> {
   /** Leaves open the shared ticket that admitted the member. */
   keepTicket?: boolean | undefined;
 }

@@ -389,11 +389,11 @@ class AsyncNode:
         return await self._change_contact("POST", "/unblock", {"peer": peer})
 
     async def tag(self, peer: str, *tags: str) -> Contact:
-        """Adds tags that only this node knows. An account without a name becomes a contact, named after the first tag."""
+        """Adds local tags. An account without a name becomes a contact, named after the first tag."""
         return await self._change_contact("POST", "/tag", {"peer": peer, "tags": list(tags)})
 
     async def untag(self, peer: str, *tags: str) -> Contact:
-        """Removes such tags."""
+        """Removes local tags."""
         return await self._change_contact("POST", "/untag", {"peer": peer, "tags": list(tags)})
 
     async def _change_contact(self, method: str, path: str, body: Mapping[str, object]) -> Contact:
@@ -431,10 +431,21 @@ class AsyncNode:
         await self._api.call("POST", "/v1/overlay/remove", None, {"member": member, "keep_invitation": keep_ticket})
 
     async def replace_member(
-        self, member: str, *, keep_ticket: bool = False, expires: float | None = None, urls: Iterable[str] = ()
+        self,
+        member: str,
+        *,
+        keep_ticket: bool = False,
+        expires: float | None = None,
+        urls: Iterable[str] = (),
+        server: str | None = None,
     ) -> Replacement:
-        """Like `remove_member`, and returns a ticket with the member's name, tags and confinement."""
+        """Like `remove_member`, and returns a ticket with the member's name, tags and confinement.
+
+        `expires`, `urls` and `server` are those of `invite`.
+        """
         wanted: dict[str, object] = {"member": member, "keep_invitation": keep_ticket, "urls": list(urls)}
+        if server is not None:
+            wanted["server"] = server
         if expires is not None:
             wanted["lifetime_ms"] = round(expires * 1000)
         report = await self._api.call("POST", "/v1/overlay/replace", None, wanted)
