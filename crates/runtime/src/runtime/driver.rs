@@ -58,6 +58,10 @@ const ROTATION_CHECK: Duration = Duration::from_secs(60);
 /// Up to this many links, backlogs are checked before every timeout; beyond it, once a second.
 const BACKLOG_SCAN_MAX: usize = 64;
 
+/// How long the driver may go on without letting other tasks run. Tokio preempts it only after 128 inputs, which can
+/// take seconds. Its worker may poll no socket or timer meanwhile, and links that miss their keepalives are lost.
+const YIELD_AFTER: Duration = Duration::from_millis(10);
+
 pub(crate) type SendReply = oneshot::Sender<Result<Receipt, SendError>>;
 
 pub(crate) type RingReply = oneshot::Sender<Result<RingAnswer, RingError>>;
@@ -213,6 +217,7 @@ impl Driver {
         clock_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut asked = true;
         let mut timer = std::pin::pin!(sleep_until(Instant::now()));
+        let mut yielded_at = Instant::now();
         let (left, has_hung_store) = loop {
             let is_open = !self.host.is_closing();
             self.take_ready(&mut inbox, is_open);
@@ -223,6 +228,10 @@ impl Driver {
             self.advance_lifecycle();
             if let Some(left) = self.host.leftovers() {
                 break (Leftovers::of(left), left.has_hung_store);
+            }
+            if yielded_at.elapsed() >= YIELD_AFTER {
+                tokio::task::yield_now().await;
+                yielded_at = Instant::now();
             }
             let deadline = self.deadline();
             // Moving a timer takes the runtime's lock, and may cost a system call.

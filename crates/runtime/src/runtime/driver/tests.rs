@@ -201,6 +201,23 @@ async fn the_verification_limit_applies_within_a_batch() {
     assert_eq!(driven.jobs.len(), jobs - 1, "no more came");
 }
 
+/// The links' tasks must run although the driver always has another input.
+#[tokio::test]
+async fn a_busy_driver_lets_other_tasks_run() {
+    let identity = Arc::new(Identity::new(account(), NETWORK, 86_400_000).unwrap());
+    let driven = TestDriver::start([], &identity);
+    let commands = driven.commands.clone();
+    let (answer, has_run) = oneshot::channel();
+    let slow = Command::host(move |_, _| {
+        let other = tokio::spawn(async {});
+        let next = Command::host(move |_, _| _ = answer.send(other.is_finished()));
+        assert!(commands.try_send(next).is_ok());
+        std::thread::sleep(YIELD_AFTER);
+    });
+    assert!(driven.commands.send(slow).await.is_ok());
+    assert_eq!(has_run.await, Ok(true));
+}
+
 /// A dial sends its offer through the driver, and a shutdown waits for dials. The driver must therefore
 /// fail such requests while it closes.
 #[tokio::test]
