@@ -6,7 +6,7 @@ const MESSAGES: usize = 600;
 const BODY_BYTES: usize = 100_000;
 
 /// What may stay of the 60 MB. Each thread that has worked keeps up to 2 MiB at the end of its heap.
-const KEPT_MAX_KIB: u64 = 8 << 10;
+const KEPT_MAX_KIB: u64 = 6 << 10;
 
 /// The resident memory without the program's code.
 fn anonymous_kib(daemon: &Daemon) -> u64 {
