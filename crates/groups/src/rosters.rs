@@ -152,7 +152,8 @@ impl Groups {
             }
             // Every node numbers a table for itself, so that an offline write replaces the previous value at once.
             (Numbering::Own, Some(first)) if group.is_table() => {
-                if !hosts_it && group.home != Some(first) {
+                let is_new_home = !hosts_it && group.home != Some(first);
+                if is_new_home {
                     self.set_home(log, first);
                 }
             }

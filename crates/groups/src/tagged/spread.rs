@@ -73,7 +73,7 @@ impl Groups {
             recipients.retain(|&account| account != self.did && team.has(account));
         }
         let spread = &mut known.spread;
-        if !recipients.is_subset(&spread.recipients) {
+        if recipients.difference(&spread.recipients).next().is_some() {
             spread.hurry();
         }
         spread

@@ -168,18 +168,12 @@ impl Members {
                 let Some(name) = contact.name.as_deref().map(Name::new) else {
                     continue;
                 };
-                match team.import(
-                    contact.did,
-                    &name,
-                    &contacts.tags(contact.did),
-                    signer,
-                    now_ms,
-                ) {
-                    Err(error @ (MembershipError::Signing(_) | MembershipError::Backlog)) => {
-                        return Err(error);
-                    }
-                    // Any other error has changed nothing, and shows in the result.
-                    _ => {}
+                let tags = contacts.tags(contact.did);
+                // Any other error has changed nothing, and shows in the result.
+                if let Err(error @ (MembershipError::Signing(_) | MembershipError::Backlog)) =
+                    team.import(contact.did, &name, &tags, signer, now_ms)
+                {
+                    return Err(error);
                 }
             }
             Ok(())
