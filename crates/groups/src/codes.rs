@@ -31,11 +31,11 @@ pub enum Problem {
     /// The owner cannot admit an account that has the group's tag. The group has 256 members, the account's type cannot
     /// receive group keys, or the owner has learned of its removal after a restore.
     #[code("group/not_admitted")]
-    #[remedy = "if the group is full, divide its members between two tags; otherwise run `overlane group invite GROUP NAME` on its owner"]
+    #[remedy = "if the group is full, divide its members between two tags; otherwise run `overlane group invite GROUP NAME` on the owner's node"]
     NotAdmitted,
     /// A tag gives this node a group, whose name another group on this node has.
     #[code("group/name_in_use")]
-    #[remedy = "if you no longer need the other group, run `{overlane} group leave NAME`; to keep both, join with the owner's `overlane group ticket NAME` and `{overlane} group join TICKET --name OTHER`"]
+    #[remedy = "if you no longer need the other group, run `{overlane} group leave NAME`; to keep both, run `overlane group ticket NAME` on the owner's node, and `{overlane} group join TICKET --name OTHER` here"]
     NameInUse,
     /// This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.
     #[code("group/evicted_unconfirmed")]

@@ -78,7 +78,7 @@ pub enum GroupsError {
     },
     /// The group's members are the holders of a tag, so only a change of that tag adds or removes one.
     #[code("group/by_tag", Usage)]
-    #[remedy = "on an administrator, run `overlane member tag NAME TAG` or `overlane member untag NAME TAG`"]
+    #[remedy = "run `overlane member tag NAME TAG` on the owner's node or an administrator's, or take the tag there with `member untag`"]
     #[error("the tag {tag:?} decides who is in this group: give or take the tag instead")]
     ByTag {
         /// The tag.
@@ -86,7 +86,7 @@ pub enum GroupsError {
     },
     /// The owner of a group for a tag was removed, or is no longer an administrator. Newcomers do not get the group.
     #[code("group/owner_gone", Usage)]
-    #[remedy = "appoint the owner again, or create the group again on an administrator; the old one is then called `NAME-old`, and `{overlane} group leave` deletes it"]
+    #[remedy = "appoint the owner again, or create the group again on an administrator; the old one is then called `NAME-old`, and `{overlane} group leave GROUP` deletes it"]
     #[error("its owner is no longer an administrator, so its tag brings no new members")]
     OwnerGone,
     /// The text cannot be a tag.
@@ -96,7 +96,7 @@ pub enum GroupsError {
     BadTag,
     /// Only an administrator of a team can give a group to a tag.
     #[code("group/not_administrator", Usage)]
-    #[remedy = "create the group on an administrator, or have the team's owner run `overlane member appoint NAME`"]
+    #[remedy = "create the group on an administrator, or run `overlane member appoint NAME` on the owner's node"]
     #[error(
         "a group for a tag needs an administrator of a team as its owner, and this node is none"
     )]

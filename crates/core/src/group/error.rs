@@ -48,7 +48,7 @@ pub enum GroupError {
     },
     /// An account that is neither the table's owner nor one of its writers tried to change a key.
     #[code("table/not_a_writer", Rejected)]
-    #[remedy = "ask the table's owner to run `overlane group invite TABLE NAME --writer`"]
+    #[remedy = "run `overlane group invite TABLE NAME --writer` on the owner's node"]
     #[error("{author} may read this table, but is not one of its writers")]
     NotAWriter {
         /// The author.
@@ -56,12 +56,12 @@ pub enum GroupError {
     },
     /// The operation is for logs of posts, and this group is a table.
     #[code("group/is_table", Usage)]
-    #[remedy = "use the `{overlane} table` commands; a table has no posts, subscriptions or retention"]
+    #[remedy = "read it with `{overlane} table list TABLE`; a table has no posts, subscriptions or retention"]
     #[error("this group is a table, which has keys and values instead of posts")]
     IsTable,
     /// The operation is for tables, and this group is a log of posts.
     #[code("table/not_a_table", Usage)]
-    #[remedy = "use the `{overlane} group` commands, or create a table with `{overlane} table create NAME`"]
+    #[remedy = "read it with `{overlane} group log GROUP`, or create a table with `{overlane} table create NAME`"]
     #[error("this group is not a table")]
     NotATable,
     /// A post was written before this member joined or after it left, so the member has no key for it.

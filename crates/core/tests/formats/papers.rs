@@ -208,8 +208,8 @@ fn the_pages_name_every_context_and_only_codes_that_exist() {
         it.split_once('/')
             .is_some_and(|(area, _)| areas.contains(area))
     };
-    // The peer and the crates that it re-exports add codes to some of the same areas.
-    let peer = ["peer", "mailstore", "policy", "refs", "signal"].into_iter();
+    // The logs, the peer and the crates that it re-exports add codes to some of the same areas.
+    let peer = ["logs", "peer", "mailstore", "policy", "refs", "signal"].into_iter();
     let peer = peer.flat_map(|it| files(&root().join("crates").join(it).join("src"), ".rs"));
     let peer: String = peer.map(|it| fs::read_to_string(it).unwrap()).collect();
     let of_peer = quoted(&peer, is_code);

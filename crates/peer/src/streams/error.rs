@@ -24,7 +24,7 @@ pub enum StreamError {
     },
     /// The member does not expose this port, or not to this node.
     #[code("stream/not_exposed", Rejected)]
-    #[remedy = "on that member, run `overlane expose PORT --to NAME` with this node's name"]
+    #[remedy = "run `overlane expose PORT --to NAME` on that node, with this node's name"]
     #[error("{peer} does not expose port {port} to this node")]
     NotExposed {
         /// The member.
@@ -67,8 +67,8 @@ pub enum StreamError {
     },
     /// A removal, a block, a lost tag or `unexpose` has ended the access that the stream needs.
     #[code("stream/revoked", Rejected)]
-    #[remedy = "check `{overlane} member list` and `{overlane} contact list`, and `overlane status` on the member that \
-                exposes the port"]
+    #[remedy = "check `{overlane} member list` and `{overlane} contact list`, and `overlane status` on the machine with \
+                the port"]
     #[error(
         "streams with {peer} are not allowed: a removal, a block or a change of the exposure has ended the access"
     )]

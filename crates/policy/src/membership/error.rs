@@ -287,7 +287,7 @@ pub enum MembershipError {
     Unlisted(Did),
     /// A confined node has only a part of the directory. As the owner, it would erase the other members' names and tags.
     #[code("overlay/confined", Usage)]
-    #[remedy = "run `overlane member recover FILE` on a member that is not confined"]
+    #[remedy = "run `overlane member recover FILE` on another member, which must not be confined"]
     #[error("this node is confined, so it cannot become the owner")]
     Confined,
 }

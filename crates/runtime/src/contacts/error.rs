@@ -70,7 +70,7 @@ pub enum ContactError {
     },
     /// Two members have this name, or names that look alike, because two administrators gave it at the same time.
     #[code("contact/name_contested", Usage)]
-    #[remedy = "on an administrator's node, rename one of them with `overlane member rename DID NAME`"]
+    #[remedy = "rename one of them with `overlane member rename DID NAME` on the owner's node or an administrator's"]
     #[error("the name \"{name}\" is given to both {one} and {other}")]
     NameContested {
         /// The name.

@@ -36,7 +36,7 @@ fn as_admin(command: &str, facts: &Facts, team: &Membership) -> String {
     if team.is_owner() || team.is_admin() {
         return format!("`{} {command}`", facts.overlane);
     }
-    format!("on the owner's or an administrator's node, `overlane {command}`")
+    format!("`overlane {command}` on the owner's node or an administrator's")
 }
 
 fn unusable(held: &PublishedName, facts: &Facts, team: &Membership) -> Option<Step> {

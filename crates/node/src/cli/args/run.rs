@@ -24,7 +24,7 @@ pub(in crate::cli) struct Run {
     #[arg(long)]
     pub(in crate::cli) leaf: bool,
     /// Let anyone who knows a URL of this node join it and send to it; a ticket to an open network needs this
-    #[arg(long, conflicts_with_all = ["private", "team", "require_private"])]
+    #[arg(long, conflicts_with_all = ["team", "require_private"])]
     pub(in crate::cli) open: bool,
     /// Override the node's name
     #[arg(long, value_name = "NAME")]
