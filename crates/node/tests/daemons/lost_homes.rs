@@ -129,6 +129,8 @@ async fn an_embedded_node_ends_with_the_loss_of_its_home() {
     let place = Place::new();
     let builder = NodeBuilder::open(place.home()).await.unwrap();
     let node = builder.serve_api().spawn().await.unwrap();
+    // The queues open in the background, and would otherwise report the loss as an error of their own.
+    node.queue_stats().await.unwrap();
     let worker = tokio::spawn(Worker::new(node.receiver()).run(|_| async { Ok(()) }));
     fs::rename(place.home(), place.dir.path().join("moved")).unwrap();
     fs::create_dir(place.home()).unwrap();
