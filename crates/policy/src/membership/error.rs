@@ -247,8 +247,8 @@ pub enum MembershipError {
     MailNotDiscarded(Did),
     /// A member of the team has this name, or one that looks like it.
     #[code("contact/name_in_use", Usage)]
-    #[remedy = "for a member's new machine, run `{overlane} member replace NAME`; for another node, choose another name, \
-                or first free it with `{overlane} member rename MEMBER NAME`"]
+    #[remedy = "a member that has joined needs no new ticket; for its new machine, run `{overlane} member replace NAME`; \
+                for another node, choose another name, or first free it with `{overlane} member rename MEMBER NAME`"]
     #[error("the name \"{name}\" is not available, because a member is called \"{used}\"")]
     NameInUse {
         /// The name.

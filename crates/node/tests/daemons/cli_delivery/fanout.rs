@@ -78,6 +78,10 @@ fn every_member_gets_its_own_message_under_one_id() {
         "{cancelled}"
     );
     assert_eq!(out(&owner, "outbox list"), "no messages are pending\n");
+    // A removal ends the directory's tags, and a local one stays.
     let third = object(&owner, "send --tag pumps third");
-    assert_eq!(third["left_out"][0], ben.did());
+    assert_eq!(third["recipients"].as_array().map(Vec::len), Some(1));
+    out(&owner, &format!("contact tag {} pumps", ben.did()));
+    let fourth = object(&owner, "send --tag pumps fourth");
+    assert_eq!(fourth["left_out"][0], ben.did());
 }
