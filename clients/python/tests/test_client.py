@@ -66,7 +66,8 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 def test_the_wheel_is_typed_and_both_clients_have_the_same_methods() -> None:
     assert Path(overlane.__file__).with_name("py.typed").is_relative_to(sys.prefix)
     assert Path(overlane.__file__).with_name("py.typed").exists()
-    for name in {it for it in dir(AsyncNode) if not it.startswith("_")} - {"open", "did"}:
+    # A byte stream is a pair of asyncio streams, which the blocking client cannot offer.
+    for name in {it for it in dir(AsyncNode) if not it.startswith("_")} - {"open", "did", "open_stream"}:
         blocking, asynchronous = (inspect.signature(getattr(it, name)).parameters for it in (Node, AsyncNode))
         assert blocking == asynchronous
 

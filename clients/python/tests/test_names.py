@@ -23,7 +23,7 @@ def test_members_of_a_team_know_each_other(tmp_path: Path) -> None:
         ann.join(hub.invite("ann"))
         ann.send("ben", "hello")
         [message] = ben.receive(wait=60)
-        assert (message.sender_name, message.sender_published_name) == (None, "ann")
+        assert (message.sender_name, message.sender_published_name) == ("ann", "ann")
         assert [member.answers for member in ann.members(ping=True)] == [True] * 3
 
         lunch = ann.create_group("lunch")

@@ -431,7 +431,7 @@ test("members of a team know each other by name", LIMIT, async (context) => {
   assert.equal((await ann.names()).length, 2);
   await ann.send("ben", "hello");
   const message = await ben.receive();
-  assert.deepEqual([message.fromName, message.fromPublishedName], [undefined, "ann"]);
+  assert.deepEqual([message.fromName, message.fromPublishedName], ["ann", "ann"]);
   await message.ack();
 
   const lunch = await ann.createGroup("lunch");

@@ -448,6 +448,7 @@ fn cli_api_matches_its_openapi_document() {
         .contains(&path.as_str());
         let path = path.replace("{file}", "style.css").replace("{id}", id);
         let path = path.replace("/groups/who", "/groups/who?group=team");
+        let path = path.replace("/connect", "/connect?peer=self&port=22");
         if operations.get("get").is_some() && !streams {
             let answer = ask(&address, &format!("GET {path}"), &headers, "");
             assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
