@@ -448,7 +448,10 @@ fn cli_api_matches_its_openapi_document() {
         .contains(&path.as_str());
         let path = path.replace("{file}", "style.css").replace("{id}", id);
         let path = path.replace("/groups/who", "/groups/who?group=team");
-        let path = path.replace("/connect", "/connect?peer=self&port=22");
+        let path = path.replace(
+            "/connect",
+            &format!("/connect?peer={}&port=22", "0f".repeat(20)),
+        );
         if operations.get("get").is_some() && !streams {
             let answer = ask(&address, &format!("GET {path}"), &headers, "");
             assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");

@@ -484,7 +484,8 @@ await test("overview: rejections, pending messages and problems say what to do, 
   }
   await press(page, "Cancel message to bob");
   await answer(page);
-  await says(page, "pending", "No messages are waiting.*cancelled");
+  await says(page, "pending-result", "cancelled");
+  await says(page, "pending", "No messages are waiting");
   await press(page, "Remove bob");
   await answer(page);
   await says(page, "contacts", "No contacts yet");
