@@ -197,6 +197,9 @@ await test("a removed member differs from an offline one, and can be readmitted"
   await shows("#member-rows tr", /^pump.*Offline seen (just now|\d+ min ago)/);
   assert.equal(await focused(), "pump");
 
+  // A removal ends the directory's tags, and a contact keeps its own.
+  await post("/v1/contacts", { name: "gate", peer: gate.did });
+  await post("/v1/contacts/tag", { peer: gate.did, tags: ["plant"] });
   await press("gate");
   await shows("#dialog", new RegExp(`${gate.did}.*doctor peer ${gate.did}`));
   await page.screenshot({ path: join(shots, "fleet-member-dialog.png") });
