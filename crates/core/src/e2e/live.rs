@@ -4,11 +4,11 @@
 
 use super::keys::{First, Second};
 use super::stream::StreamFrame;
-use super::{E2E_MARKER, SessionId};
+use super::{E2E_MARKER, SessionId, decode_frame, encode_frame};
 use crate::ring::RingMessage;
 use crate::ring::leaf_message::{VERSION, decode_marked, encode_marked};
 use crate::transaction::Message;
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, record};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 
 /// The largest body of a live message. A larger one fails with `live/too_large`.
 pub const BODY_MAX_BYTES: usize = 16 * 1024;
@@ -87,9 +87,7 @@ impl<'a> LiveFrame<'a> {
 
     /// The body of an E2E message.
     pub fn to_body(&self) -> Vec<u8> {
-        let mut writer = Writer::append(E2E_MARKER.to_vec());
-        writer.value(self);
-        writer.into_bytes()
+        encode_frame(self)
     }
 
     /// Decodes the body of an E2E message.
@@ -97,10 +95,7 @@ impl<'a> LiveFrame<'a> {
     /// # Errors
     /// It is not the canonical encoding of such a frame.
     pub fn from_body(body: &'a [u8]) -> Result<Self, CborError> {
-        match body.strip_prefix(&E2E_MARKER) {
-            Some(frame) => from_slice(frame),
-            None => Err(Reader::invalid(0, "marker of a session")),
-        }
+        decode_frame(body)
     }
 }
 
@@ -193,7 +188,7 @@ record! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::cbor::to_vec;
+    use crate::wire::cbor::{from_slice, to_vec};
 
     #[test]
     fn golden_live_formats() {

@@ -25,5 +25,20 @@ pub mod stream;
 pub use error::SessionRefusal;
 pub use id::SessionId;
 
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
+
 /// The prefix of a session's frames.
 pub const E2E_MARKER: [u8; 4] = *b"OvEs";
+
+fn encode_frame(frame: &impl Encode) -> Vec<u8> {
+    let mut writer = Writer::append(E2E_MARKER.to_vec());
+    writer.value(frame);
+    writer.into_bytes()
+}
+
+fn decode_frame<'a, T: Decode<'a>>(body: &'a [u8]) -> Result<T, CborError> {
+    match body.strip_prefix(&E2E_MARKER) {
+        Some(frame) => from_slice(frame),
+        None => Err(Reader::invalid(0, "marker of a session")),
+    }
+}

@@ -2,9 +2,9 @@
 //!
 //! A [`StreamFrame`] is the body of an E2E transaction. Its plaintext is a [`Packet`], which carries [`Part`]s.
 
-use super::{E2E_MARKER, SessionId};
+use super::{E2E_MARKER, SessionId, decode_frame, encode_frame};
 use crate::transaction::Message;
-use crate::wire::cbor::{CborError, Reader, Writer, from_slice, numbered, record};
+use crate::wire::cbor::{CborError, Reader, numbered, record};
 
 /// The hash context for the prologue of a session of streams.
 pub const PROLOGUE_CONTEXT: &str = "overlane stream session";
@@ -39,9 +39,7 @@ impl<'a> StreamFrame<'a> {
 
     /// The body of an E2E message.
     pub fn to_body(&self) -> Vec<u8> {
-        let mut writer = Writer::append(E2E_MARKER.to_vec());
-        writer.value(self);
-        writer.into_bytes()
+        encode_frame(self)
     }
 
     /// Decodes the body of an E2E message.
@@ -49,10 +47,7 @@ impl<'a> StreamFrame<'a> {
     /// # Errors
     /// It is not the canonical encoding of such a frame.
     pub fn from_body(body: &'a [u8]) -> Result<Self, CborError> {
-        match body.strip_prefix(&E2E_MARKER) {
-            Some(frame) => from_slice(frame),
-            None => Err(Reader::invalid(0, "marker of a session")),
-        }
+        decode_frame(body)
     }
 }
 
@@ -140,7 +135,7 @@ numbered! {
 mod tests {
     use super::*;
     use crate::e2e::live::LiveFrame;
-    use crate::wire::cbor::to_vec;
+    use crate::wire::cbor::{from_slice, to_vec};
 
     #[test]
     fn golden_stream_formats() {
