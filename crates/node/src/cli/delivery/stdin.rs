@@ -51,7 +51,7 @@ impl InputLines {
     }
 
     /// The lines that are available now, waiting only for the first. `None` at the end of the input.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    pub(in crate::cli) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         let (mut chunk, mut end) = (take(&mut self.partial), 0);
         while end == 0 || (chunk.len() < CHUNK_BYTES && !self.reads.is_empty()) {
             if let Some(cause) = self.error.take() {

@@ -1,6 +1,6 @@
 //! The `table` commands: the current value of each key.
 
-use std::io::{BufRead, Read, Write};
+use std::io::{Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,9 @@ use overlane_node::home::Home;
 use serde_json::json;
 
 use crate::cli::args::Tables;
+use crate::cli::delivery::InputLines;
 use crate::cli::output::{Done, Failure, Output, notice};
-use crate::cli::{ask, files, request};
+use crate::cli::{ask, ask_unwatched, files, request};
 
 /// The longest line of an import. JSON takes up to six bytes for one of a key or value.
 const LINE_MAX_BYTES: usize = 6 * (TABLE_KEY_MAX_BYTES + TABLE_VALUE_MAX_BYTES) + 1_024;
@@ -209,45 +210,41 @@ fn import(
     total: &mut KeysWritten,
     output: &Output,
 ) -> Result<(), Failure> {
-    let mut input = files::open(path)?;
+    let mut input = InputLines::of(files::open(path)?).cutting_at(LINE_MAX_BYTES);
     let mut batch = PutKeysRequest {
         table,
         entries: Vec::new(),
     };
     let mut batch_bytes = 0;
     let mut reported = Instant::now();
-    let mut line = Vec::new();
-    for number in 1_u64.. {
-        line.clear();
-        let read = (&mut input)
-            .take(LINE_MAX_BYTES as u64)
-            .read_until(b'\n', &mut line);
-        let bytes =
-            read.map_err(|cause| bad_input(format!("cannot read line {number}: {cause}")))?;
-        let json = line
-            .strip_prefix("\u{feff}".as_bytes())
-            .unwrap_or(&line)
-            .trim_ascii();
-        if !json.is_empty() {
-            batch.entries.push(serde_json::from_slice(json).map_err(|_| {
-                bad_input(format!(
-                    "line {number} is too long, or no JSON object such as {{\"key\": \"4711\", \"text\": \"4.50\"}}"
-                ))
-            })?);
-            batch_bytes += bytes;
-        }
-        if bytes == 0 || batch.entries.len() == POSTS_PER_ASK || batch_bytes > BATCH_BYTES {
-            total.written += request::send(home, op::PUT_KEYS.with(&batch))?.written;
-            batch.entries.clear();
-            batch_bytes = 0;
-            if output.is_terminal() && reported.elapsed() >= PROGRESS_EVERY {
-                notice(format_args!("set {} so far", counted(total.written, "key")));
-                reported = Instant::now();
+    let mut number = 0_u64;
+    while let Some(chunk) = ask_unwatched(input.next())? {
+        let mut lines = chunk.split_inclusive(|&byte| byte == b'\n').peekable();
+        while let Some(line) = lines.next() {
+            number += 1;
+            if !line.trim_ascii().is_empty() {
+                batch.entries.push(serde_json::from_slice(line).map_err(|_| {
+                    bad_input(format!(
+                        "line {number} is too long, or no JSON object such as {{\"key\": \"4711\", \"text\": \"4.50\"}}"
+                    ))
+                })?);
+                batch_bytes += line.len();
+            }
+            let is_full = batch.entries.len() == POSTS_PER_ASK || batch_bytes > BATCH_BYTES;
+            if is_full || lines.peek().is_none() {
+                total.written += request::send(home, op::PUT_KEYS.with(&batch))?.written;
+                batch.entries.clear();
+                batch_bytes = 0;
             }
         }
-        if bytes == 0 {
-            break;
+        if output.is_terminal() && reported.elapsed() >= PROGRESS_EVERY {
+            notice(format_args!("set {} so far", counted(total.written, "key")));
+            reported = Instant::now();
         }
+    }
+    // An empty input must still fail if the table does not exist.
+    if number == 0 {
+        request::send(home, op::PUT_KEYS.with(&batch))?;
     }
     Ok(())
 }

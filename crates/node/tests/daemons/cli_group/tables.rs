@@ -17,6 +17,9 @@ fn cli_a_member_reads_a_table_and_imports_its_list() {
         "\u{feff}{\"key\":\"4711\",\"text\":\"4.50\"}\r\n\n{\"key\":\"logo\",\"hex\":\"ff00\"}";
     std::fs::write(office.dir.path().join("input"), input).unwrap();
     assert_eq!(object(&office, "table import prices input")["written"], 2);
+    let utf16 = Vec::from_iter(input.encode_utf16().flat_map(u16::to_le_bytes));
+    std::fs::write(office.dir.path().join("input"), utf16).unwrap();
+    assert_eq!(object(&office, "table import prices input")["written"], 2);
     out(&office, "table put prices 4712 -1");
     let invite = format!("group invite prices {}", did_key(&shop));
     let ticket = object(&office, &invite);
