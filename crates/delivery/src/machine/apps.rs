@@ -224,6 +224,7 @@ impl Queues {
                 return Ok(None);
             }
             &mut Request::CancelAll(to) => {
+                self.accept_before_cancel(&request)?;
                 self.outbox.begin_bulk(id, to, app, Operation::Cancel);
                 return Ok(None);
             }

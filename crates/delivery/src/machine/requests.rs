@@ -86,16 +86,7 @@ impl Queues {
             filter.messages_only_from = subscription.map(|_| self.cx.own);
             filter.leave_out(&self.cx.apps);
         }
-        if !self.sends.is_empty()
-            && matches!(
-                request,
-                Request::Cancel(_) | Request::Fanout(_, crate::FanoutAction::Cancel)
-            )
-        {
-            // An earlier repeat would otherwise find its message cancelled, and send it again.
-            self.accept_sends(false)?;
-            self.outbox.seal(&mut self.cx);
-        }
+        self.accept_before_cancel(&request)?;
         let Self {
             cx, outbox, queue, ..
         } = self;

@@ -9,7 +9,7 @@ use overlane_core::ordered::OrderedSet;
 
 use super::Queues;
 use crate::rows::Stored;
-use crate::{Audience, NewMessage, PipePosition, RequestId, Response};
+use crate::{Audience, FanoutAction, NewMessage, PipePosition, Request, RequestId, Response};
 
 /// The messages of a send, and their destinations.
 pub(super) enum Submission {
@@ -40,7 +40,7 @@ pub(super) struct Submitted {
     submission: Submission,
     /// On the monotonic clock.
     submitted_ms: u64,
-    /// Whether its caller's deadline has come.
+    /// Whether its caller's deadline has come, or a cancellation must follow it.
     is_overdue: bool,
 }
 
@@ -76,6 +76,36 @@ impl Queues {
         }
         // The first probes leave in this round.
         self.outbox.advance_verifications(&mut self.cx);
+        Ok(())
+    }
+
+    /// Accepts the submitted sends to the destinations whose messages `request` cancels or moves. An earlier repeat would
+    /// otherwise find its message cancelled, and send it again.
+    pub(super) fn accept_before_cancel(&mut self, request: &Request) -> Stored {
+        if self.sends.is_empty() {
+            return Ok(());
+        }
+        let destinations = match *request {
+            Request::CancelAll(to) | Request::MoveBacklog { from: to, .. } => vec![to],
+            Request::Cancel(message) => Vec::from_iter(self.outbox.destination_of(message)),
+            Request::Fanout(fanout, FanoutAction::Cancel) => {
+                let messages = self.outbox.messages_of_fanout(&mut self.cx, fanout)?;
+                let messages = messages.into_iter().flatten();
+                Vec::from_iter(messages.filter_map(|message| self.outbox.destination_of(message)))
+            }
+            _ => return Ok(()),
+        };
+        // A send to several destinations takes along the earlier sends to all of them.
+        let mut hurried = OrderedSet::from_iter(destinations);
+        for send in self.sends.iter_mut().rev() {
+            let destinations = send.submission.destinations();
+            if destinations.iter().any(|to| hurried.contains(to)) {
+                hurried.extend(destinations.iter().copied());
+                send.is_overdue = true;
+            }
+        }
+        self.accept_sends(true)?;
+        self.outbox.seal(&mut self.cx);
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Without a link, the repeat of a delivered message asks its destination whether that still has it.
 
+use overlane_core::Did;
 use overlane_delivery::*;
 
 use crate::kept::failed;
@@ -158,4 +159,25 @@ fn a_key_does_not_end_while_its_repeat_waits() {
     pair.run(1);
     pair.a.pass(REMEMBERED_MS - 2_000);
     assert_eq!(pair.a.statuses(single()).unwrap()[0].id, id);
+}
+
+#[test]
+fn a_cancellation_follows_the_waiting_sends_to_its_own_destination_only() {
+    let (mut pair, _) = after_loss(single());
+    let repeat = pair.a.submit(single());
+    let later = Request::Send(B, vec![NewMessage::new("later")]);
+    let later = pair.a.submit(later);
+    let other = Request::Send(Did([9; 20]), vec![NewMessage::new("other")]);
+    let other = pair.a.statuses(other).unwrap()[0].id;
+    pair.a.ask(Request::Cancel(other)).unwrap();
+    assert!(!pair.a.responses.contains_key(&repeat));
+    // The pair would carry the other message to `B`.
+    pair.a.actions.clear();
+
+    pair.a.submit(Request::CancelAll(B));
+    answer(&mut pair, repeat);
+    let later = answer(&mut pair, later).id;
+    pair.run(2);
+    assert_eq!(pair.a.status(later).state, SendState::Cancelled);
+    assert!(pair.b.drain().is_empty());
 }
