@@ -22,6 +22,8 @@ pub(super) struct Index {
     pub(super) locked: OrderedMap<[u8; 16], u64>,
     /// Whether a group key has arrived since they were last tried.
     pub(super) may_unlock: bool,
+    /// The authors whose entries a watch may have skipped, because this node did not accept them.
+    pub(super) hidden: OrderedSet<Did>,
     /// The keys whose own entry a host has refused, until a sync has shown whether they have an earlier one.
     reverted: OrderedSet<String>,
     /// The entries below this number are indexed or locked.

@@ -183,7 +183,8 @@ impl Groups {
     ) -> Result<TableChanges, GroupsError> {
         let log = LogId::group(table);
         self.readable_table(table, now)?;
-        let index = self.take_index(&log, now)?;
+        let mut index = self.take_index(&log, now)?;
+        self.track_hidden(&log, &mut index, accepts)?;
         if cursor.index != index.id {
             // A watcher that has outlasted a restart may have missed any deletion.
             let start = if cursor.index == 0 {
@@ -273,6 +274,30 @@ impl Groups {
                 .groups
                 .get(log)
                 .is_some_and(|known| is_shown(known.row.owner))
+    }
+
+    /// Makes every watch start again, as after a restart, once an author whose entries it has skipped is accepted.
+    fn track_hidden(
+        &mut self,
+        log: &LogId,
+        index: &mut Index,
+        accepts: Accepts<'_>,
+    ) -> Result<(), GroupsError> {
+        if index
+            .hidden
+            .iter()
+            .any(|&author| self.shows(log, author, accepts))
+        {
+            index.hidden.clear();
+            // An odd id is never zero.
+            index.id = index.id.wrapping_add(2);
+        }
+        let authors = self.logs.present_authors(log);
+        let authors = self.check(authors)?.into_iter();
+        index
+            .hidden
+            .extend(authors.filter(|&author| !self.shows(log, author, accepts)));
+        Ok(())
     }
 
     fn unreadable(

@@ -476,6 +476,24 @@ fn members_fail_over_to_a_host_that_cannot_read() {
 }
 
 #[test]
+fn a_watch_gets_the_entries_of_an_author_that_is_accepted_later() {
+    let mut net = Net::linked(2, 7);
+    let table = net.found(GroupKind::Table, &[1], &[]);
+    net.put(0, table, "a", "1");
+    net.run_for(1_000);
+    let now = net.groups_now(1);
+    let cursor = TableCursor::default();
+    let hidden = net
+        .groups(1)
+        .table_changes(table, "", cursor, true, &|_| false, now);
+    let mut hidden = hidden.unwrap();
+    assert!(hidden.entries.is_empty() && hidden.marker == Some(false));
+    let shown = net.changes(1, table, &mut hidden.cursor);
+    assert_eq!(shown, (vec!["a=1".to_owned()], Some(true)));
+    assert_eq!(net.changes(1, table, &mut hidden.cursor), (vec![], None));
+}
+
+#[test]
 fn a_removed_writers_values_stay_and_its_later_ones_are_reverted() {
     let mut net = Net::linked(3, 8);
     let table = net.found(GroupKind::Table, &[1], &[1]);
