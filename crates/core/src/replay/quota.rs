@@ -15,7 +15,7 @@ use crate::ordered::{OrderedMap, OrderedSet};
 
 /// The maximum number of streams per class whose buckets are tracked. A further one is refused with
 /// `replay/quota_records`.
-pub const QUOTA_RECORDS: usize = 1_024;
+pub const QUOTA_RECORDS: usize = 8_192;
 
 /// The sustained rates and burst sizes of a quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

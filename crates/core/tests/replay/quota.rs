@@ -1,7 +1,7 @@
 //! The origin quota, and how it interacts with the window.
 
 use overlane_core::replay::{
-    Bucket, Introducer, Outcome, QUOTA_RECORDS, QuotaLimits, QuotaRefusal, Refusal,
+    Bucket, Introducer, Outcome, QUOTA_RECORDS, QuotaLimits, QuotaRefusal, Refusal, SLOT_FLOOR,
 };
 use overlane_core::{Class, StreamKey};
 use proptest::prelude::*;
@@ -115,20 +115,23 @@ fn law_quota_only_a_rested_record_is_reused() {
         item.data_bytes = LIMITS.bytes_per_s;
         item
     };
-    for origin in 0..QUOTA_RECORDS as u64 {
-        let item = heavy(&node, origin, Class::Storage);
-        node.offer(item, Introducer::Own);
+    for first in (0..QUOTA_RECORDS as u64).step_by(SLOT_FLOOR) {
+        let relay = node.engine.claim_slot(did(100_000 + first)).unwrap();
+        for origin in (first..).take(SLOT_FLOOR) {
+            let item = heavy(&node, origin, Class::Storage);
+            node.offer(item, Introducer::Slot(relay));
+        }
     }
     while node.write() {}
     node.drain();
-    let item = heavy(&node, 5_000, Class::Storage);
+    let item = heavy(&node, 50_000, Class::Storage);
     // No tracked stream of the class has refilled its buckets. Other classes are unaffected.
     let slot = Introducer::Slot(node.engine.claim_slot(did(4)).unwrap());
     assert_eq!(
         refusal(node.admit(item.clone(), slot)),
         QuotaRefusal::Records
     );
-    let other = heavy(&node, 5_000, Class::E2e);
+    let other = heavy(&node, 50_000, Class::E2e);
     assert_eq!(word(&node.admit(other, slot)), "first");
     node.pass(999);
     assert_eq!(
@@ -142,7 +145,7 @@ fn law_quota_only_a_rested_record_is_reused() {
         .bounds()
         .find(|it| it.name == "replay_quota_storage");
     let line = line.unwrap();
-    assert_eq!((line.current, line.limit), (1_024, 1_024));
+    assert_eq!((line.current, line.limit), (8_192, 8_192));
     assert_eq!(node.engine.counters().quota_records, 2);
 }
 

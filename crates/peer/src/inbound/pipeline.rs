@@ -8,6 +8,7 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
+use overlane_core::replay::QUOTA_RECORDS;
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 
 /// The most memory of one class's pipeline.
@@ -24,6 +25,11 @@ const SERVICE_COST_BYTES: u64 = cost(DATA_MAX_BYTES as u64);
 
 /// The most transactions of one class that are on their way to the receive queue without a dispatch slot.
 pub const PIPELINE_MAX: usize = (PIPELINE_MAX_BYTES / OVERHEAD_BYTES) as usize;
+
+const _: () = assert!(
+    PIPELINE_MAX < QUOTA_RECORDS,
+    "the engine judges a full pipeline at one instant, so no bucket of its origins refills meanwhile"
+);
 
 const fn cost(data_bytes: u64) -> u64 {
     data_bytes.saturating_add(OVERHEAD_BYTES)
