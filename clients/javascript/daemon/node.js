@@ -61,6 +61,8 @@ export class OverlaneNode {
   #bridge;
   /** @type {Set<AbortController>} Each ends a command that may wait without end. */
   #transfers = new Set();
+  /** @type {Set<MemberStream>} */
+  #streams = new Set();
   /** @type {Set<Consumer>} */
   #consumers = new Set();
   /** @type {Map<string, Consumer>} The consumers that hold the messages of `receive`, by message id. */
@@ -690,7 +692,9 @@ export class OverlaneNode {
    */
   async openStream(peer, port, { signal, ...unknown } = {}) {
     refuseUnknown("openStream", unknown);
-    return new MemberStream(await this.#api.upgrade("/v1/connect", STREAM_PROTOCOL, { query: { peer, port }, signal }));
+    const stream = new MemberStream(await this.#api.upgrade("/v1/connect", STREAM_PROTOCOL, { query: { peer, port }, signal }));
+    this.#streams.add(stream);
+    return stream.once("close", () => this.#streams.delete(stream));
   }
 
   /**
@@ -821,6 +825,10 @@ export class OverlaneNode {
       await this.#bodies.drained();
       await Promise.all([this.#sends.settled, this.#groups.settled(), this.#live.close(), ...[...this.#consumers].map((it) => it.close())]);
       for (const transfer of this.#transfers) transfer.abort(new OverlaneError("node/closed", "usage", "this client is closed"));
+      // A stream keeps an on-demand daemon running until the member has all its data.
+      for (const stream of this.#streams) {
+        if (!stream.writableEnded) stream.destroy(new OverlaneError("node/closed", "usage", "this client is closed"));
+      }
       await this.#session.close();
       this.#resolveClosed(undefined);
     })();

@@ -43,6 +43,8 @@ async def scenario(folder: Path) -> None:
         reader, writer = await ann.open_stream(shop.did, port)
         await reader.readline()
         writer.transport.abort()
+        with pytest.raises(OverlaneError, match="stream/reset"):
+            await reader.read()
         while not RESETS:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
@@ -55,3 +57,26 @@ async def scenario(folder: Path) -> None:
 
 def test_a_stream_closes_by_halves_and_a_failure_is_no_end(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(scenario(tmp_path), 60))
+
+
+async def upload_and_close(folder: Path) -> bytes:
+    arrived: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+
+    async def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        arrived.set_result(await reader.read())
+        writer.close()
+
+    async with await asyncio.start_server(take, "127.0.0.1", 0) as server, AsyncNode(folder / "shop") as shop:
+        port = server.sockets[0].getsockname()[1]
+        async with AsyncNode(folder / "ann") as ann:
+            await ann.join(await shop.invite("ann"))
+            await shop.expose(port, to="ann")
+            _reader, writer = await ann.open_stream(shop.did, port)
+            writer.write(DATA)
+            writer.close()
+            await writer.wait_closed()
+        return await arrived
+
+
+def test_an_upload_arrives_whole_after_its_node_is_closed(tmp_path: Path) -> None:
+    assert asyncio.run(asyncio.wait_for(upload_and_close(tmp_path), 60)) == DATA

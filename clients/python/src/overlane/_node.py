@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from typing import Any, Literal, Self, Unpack
 from urllib.parse import quote
+from weakref import WeakSet
 
 from . import _files, _fork, _streams
 from ._api import Api, closed, duration
@@ -63,6 +64,7 @@ class AsyncNode:
         self._opened: Session | None = None
         self._did: str | OverlaneError = closed()
         self._consumers: set[AsyncConsumer] = set()
+        self._streams: WeakSet[asyncio.WriteTransport] = WeakSet()
         self.objects = AsyncObjects(lambda: self._session)
 
     async def open(self) -> Self:
@@ -82,6 +84,8 @@ class AsyncNode:
             return
         try:
             await asyncio.gather(*(consumer.stop() for consumer in self._consumers), return_exceptions=True)
+            for transport in self._streams:
+                _streams.abort_unended(transport)
             await self.objects._close()
             await session.live.close()
         finally:
@@ -562,7 +566,9 @@ class AsyncNode:
         # This call waits for the daemon and the current names, as any other does.
         did = (await self._api.call("GET", "/v1/connect", {"peer": peer, "port": port}))["peer"]
         async with self._api.time_limit(None, 0):
-            return await _streams.open_stream(self._session._address(), did, port)
+            reader, writer = await _streams.open_stream(self._session._address(), did, port)
+        self._streams.add(writer.transport)
+        return reader, writer
 
     async def expose(
         self,

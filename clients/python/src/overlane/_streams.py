@@ -80,6 +80,9 @@ class _Tunnel(Upgrading):
         if not self.is_closed:
             self._error = OverlaneError("stream/lost", "unreachable", "the stream was lost: this node has stopped")
         if self._upgrade.cancelled() or not self._upgrade.result():
+            # After a local close, asyncio would give the reader an EOF.
+            cut = OverlaneError("stream/reset", "unreachable", "the stream was closed before its end")
+            self.reader.set_exception(self._error or cut)
             self.protocol.connection_lost(self._error)
 
 
@@ -126,6 +129,12 @@ class _Transport(asyncio.Transport):
     def resume_reading(self) -> None:
         if self._tunnel.transport:
             self._tunnel.transport.resume_reading()
+
+
+def abort_unended(transport: asyncio.WriteTransport) -> None:
+    """A stream keeps an on-demand daemon running until the member has all its data."""
+    if isinstance(transport, _Transport) and not transport._has_sent_end:
+        transport.abort()
 
 
 async def open_stream(address: Address, peer: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

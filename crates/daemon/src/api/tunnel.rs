@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use super::error::ApiError;
 use super::extract::{Answer, bad_request};
 use super::json::Json;
-use super::state::Shared;
+use super::state::{Attachment, Shared};
 use super::types::Refusal;
 
 /// The value of the `Upgrade` header, which has the version of the frames.
@@ -182,11 +182,12 @@ pub(super) async fn open_stream(
         )));
     }
     let permit = daemon.capacity.admit_stream()?;
+    let attachment = daemon.attachments.attach().ok_or(ApiError::Stopping)?;
     let stream = streams.open(peer, params.port).await?;
     let upgrade = hyper::upgrade::on(&mut request);
     tokio::spawn(async move {
         if let Ok(connection) = upgrade.await {
-            serve(stream, connection).await;
+            serve(stream, connection, attachment).await;
         }
         drop(permit);
     });
@@ -194,11 +195,14 @@ pub(super) async fn open_stream(
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }
 
-async fn serve(stream: Stream, connection: Upgraded) {
+/// The attachment keeps an on-demand daemon running until the member has the client's data, even if the client has exited.
+async fn serve(stream: Stream, connection: Upgraded, attachment: Attachment) {
     let (mut reader, mut writer) = split(connection);
     let has_sent_all = Notify::new();
     let up = async {
-        receive_all(&mut reader, &stream).await?;
+        let received = receive_all(&mut reader, &stream).await;
+        drop(attachment);
+        received?;
         // A client that closes now has stopped reading, which a silent member would never show.
         tokio::select! {
             biased;

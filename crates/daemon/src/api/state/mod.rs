@@ -26,6 +26,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 
 use self::admissions::Admissions;
+pub(super) use self::attachments::Attachment;
 use self::attachments::Attachments;
 use self::capacity::Capacity;
 use self::consumers::Consumers;
