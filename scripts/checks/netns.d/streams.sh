@@ -9,6 +9,8 @@ host hub 1
 natted shop 10
 natted near 20
 natted far 30 fully-random
+mkdir "$W/shop"
+mount -t tmpfs -o size=256m,mode=700 none "$W/shop"
 start hub hub --enrol --private --name hub --listen 0.0.0.0:7420
 for node in shop near far; do
   start "$node" "$node" --enrol "$(ask hub invite "$node" --tag staff --json | jq -r .ticket)"
@@ -48,3 +50,15 @@ ask hub member untag far staff >/dev/null
 ! wait $connected || fail "a revoked stream looks complete"
 grep -q stream/revoked "$W/revoked"
 echo "a lost tag ends an open stream"
+
+# An administrator needs ssh most when the disk is full.
+! cat /dev/zero >"$W/shop/filler" 2>/dev/null || fail "the disk has not filled up"
+ask near send shop "one more" --wait 0 >/dev/null
+for node in near far; do
+  options=(-F "$W/ssh_config" -o "ProxyCommand=$OVERLANE --home $W/$node connect %h %p")
+  [ "$(at "$node" ssh "${options[@]}" shop echo hello)" = hello ] || fail "ssh from $node to a full disk"
+done
+# The edit cannot be saved, which must not end the session that makes it.
+edit="! $OVERLANE --home $W/shop expose 22 --to near,far,hub 2>/dev/null && sleep 1 && echo alive"
+[ "$(at far ssh "${options[@]}" shop "$edit")" = alive ] || fail "a failed expose has ended a session"
+echo "ssh reaches a member whose disk is full"

@@ -249,12 +249,18 @@ impl Exposures {
                 .home
                 .as_ref()
                 .map_or(Ok(false), |home| save(home, port, new.as_ref()));
-            if saved.is_err() && new.is_some() {
-                // An `expose` that fails grants nothing.
-                this.close(port);
-                old.clone().map_or(Ok(()), |old| this.serve(old))?;
+            match (saved, old) {
+                (Ok(was_saved), old) => Ok(was_saved || old.is_some()),
+                (Err(StreamError::NotSaved(cause)), _) if new.is_none() => Err(not_saved(format!(
+                    "{cause}; port {port} is closed only until the next start, so repeat the command"
+                ))),
+                // An `expose` that fails grants nothing, and the earlier audience keeps its access.
+                (Err(error), Some(old)) if new.is_some() => this.serve(old).and(Err(error)),
+                (Err(error), _) => {
+                    this.close(port);
+                    Err(error)
+                }
             }
-            Ok(saved? || old.is_some())
         });
         edited.await.unwrap_or(Err(StreamError::Closed))
     }

@@ -298,3 +298,17 @@ async fn an_embedded_node_holds_the_lease_until_it_stops() {
         .await
         .expect("dropped");
 }
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn cli_the_port_of_the_database_is_never_exposed() {
+    let database = TestDatabase::create();
+    let url = database.url();
+    let port = url.rsplit(['/', ':']).nth(1).expect("a port");
+    let place = Place::new();
+    ok(&place, "init --private --listen 127.0.0.1:0");
+    configure(&place, &url);
+    let _daemon = active(&place);
+    let exposed = error(&place, &format!("expose {port} --admins"));
+    assert_eq!(exposed, "stream/own_port");
+}
