@@ -497,7 +497,10 @@ impl Peer {
     fn settle(&mut self, now: Now) {
         loop {
             self.settle_engine(now);
-            if !SUBSYSTEMS.iter().any(|it| it.settle(self, now)) && !self.settle_streams(now) {
+            let has_worked = SUBSYSTEMS
+                .iter()
+                .any(|subsystem| subsystem.settle(self, now));
+            if !has_worked && !self.settle_streams(now) {
                 return;
             }
         }

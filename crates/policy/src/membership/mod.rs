@@ -594,16 +594,16 @@ impl Membership {
             .find(ticket)
             .map_err(|_| Denied::InvitationRevoked)?;
         issued.admitted.push(account);
-        let (issued_ms, is_restored) = (issued.issued_ms, issued.is_restored);
+        let issued_ms = issued.issued_ms;
+        let is_restored = issued.is_restored;
         // Another signer, or this one after its backup, may have removed the account since the invitation was issued.
         // Dating the admission from the invitation lets that removal win when the rosters meet.
-        let since_ms = match is_restored || self.charter().appointments.is_some() {
-            true => {
-                let known = [&self.roster, self.rosters.of(self.account)];
-                let known = known.map(|it| it.standing(account).since_ms.saturating_add(1));
-                known.into_iter().fold(issued_ms, u64::max)
-            }
-            false => self.next_change_ms(now_ms),
+        let since_ms = if is_restored || self.charter().appointments.is_some() {
+            let known = [&self.roster, self.rosters.of(self.account)];
+            let known = known.map(|roster| roster.standing(account).since_ms.saturating_add(1));
+            known.into_iter().fold(issued_ms, u64::max)
+        } else {
+            self.next_change_ms(now_ms)
         };
         let recorded = self.record(account, admitted(since_ms), signer);
         recorded.map_err(|_| Denied::Unavailable)

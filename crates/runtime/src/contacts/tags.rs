@@ -71,8 +71,12 @@ impl Contacts {
         tags: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<bool, ContactError> {
         let tags = valid_tags(tags)?;
-        self.edit(move |list| list.update(did, |it| it.tags.retain(|tag| !tags.contains(tag))))
-            .await
+        self.edit(move |list| {
+            list.update(did, |contact| {
+                contact.tags.retain(|tag| !tags.contains(tag))
+            })
+        })
+        .await
     }
 }
 

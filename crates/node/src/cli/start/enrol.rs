@@ -199,7 +199,7 @@ fn enrol(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
     if owns {
         return Err(
             usage("a node either owns a private overlay or joins with a ticket")
-                .with_remedy("remove the ticket, or --private and OVERLANE_PRIVATE"),
+                .with_remedy("remove the ticket, or --team and OVERLANE_PRIVATE"),
         );
     }
     let marker_path = home.dir().join(MARKER_FILE);
