@@ -186,6 +186,15 @@ impl<'a> Pass<'a> {
             author.latest.seq = arrival.seq;
             return Ok(Some(self.number(arrival.seq)));
         };
+        // It was taken for evicted, and loses its host's number. `release` counts those that were skipped.
+        if is_late
+            && self.context.follows
+            && !self.context.is_partial
+            && mark.end() > order.author(arrival.author).skipped_to
+        {
+            order.record_late(&self.context.log, arrival.author, self.context.wall_ms);
+            order.is_changed = true;
+        }
         // Readers may have seen these under the numbers of the log.
         let is_inherited = !is_late && arrival.seq < order.inherited_below;
         let may_follow_eviction = self.context.follows && !is_late;

@@ -328,6 +328,43 @@ fn a_follower_does_not_wait_for_what_its_host_has_evicted() {
 }
 
 #[test]
+fn a_post_that_fills_a_passed_hole_is_reported_as_late() {
+    let anns = write(&mut Marker::default(), 2, 0);
+    let bens = write(&mut Marker::default(), 1, 100);
+    let mut reader = Reader {
+        follows: true,
+        ..Reader::default()
+    };
+    reader.receive(ANN, &anns[..1]);
+    // The host withholds Ann's last post, so no later one of hers shows the gap.
+    reader.last_seq += 1;
+    reader.receive(BEN, &bens);
+    assert!(reader.order().gaps().is_empty());
+
+    let withheld = Arrival {
+        id: address(b"withheld"),
+        seq: 2,
+        author: ANN,
+        mark: Some(anns[1]),
+        written_ms: NOW_MS,
+    };
+    reader.posts.insert(2, anns[1]);
+    let mut order = reader.order();
+    reader.pass(&mut order, &[withheld], Vec::new());
+    assert_eq!(
+        reader.numbered(),
+        [(1, anns[0]), (3, bens[0]), (4, anns[1])]
+    );
+    let gap = Gap {
+        author: ANN,
+        missing: 1,
+        skipped_ms: NOW_MS,
+        late: 1,
+    };
+    assert_eq!(reader.order().gaps(), [gap]);
+}
+
+#[test]
 fn posts_that_were_readable_before_an_upgrade_keep_their_numbers() {
     let written = write(&mut Marker::default(), 12, 0);
     let old = shuffled(&written[..10], 1);
