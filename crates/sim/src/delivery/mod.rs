@@ -202,7 +202,7 @@ pub(crate) struct Workload {
     pub(crate) config: Deliveries,
     pub(crate) counts: DeliveryCounts,
     budgets: Budgets,
-    checks: QueueChecks,
+    pub(crate) checks: QueueChecks,
     control: control::Control,
     disks: BTreeMap<usize, disk::Disk>,
     /// The request without a definite answer, by sender and destination. With only one at a time,
