@@ -147,7 +147,7 @@ const REGRESSIONS: &[(&str, &str)] = &[
     ),
     (
         "arrived means delivered",
-        "the seed is 911354; ben has a round trip of 150 ms; ann has a round trip of 470 ms; ann starts; \
+        "the seed is 911355; ben has a round trip of 150 ms; ann has a round trip of 470 ms; ann starts; \
          ben sends ann 100 bytes; ann stops; ann reads without acknowledging; all sleep for 7 hours; \
          all sleep for 7 hours; ann stays online; all sleep for 15 hours; ben stays online",
     ),

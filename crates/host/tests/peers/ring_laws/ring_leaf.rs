@@ -149,7 +149,10 @@ fn law_leaves_that_come_and_go_lose_no_message_of_others() {
             assert_reach(&mut mesh, &pairs);
             assert_outside_the_ring(&mut mesh, &[0, 1, 2, 3], leaf..leaf + 1);
             let (_, frames) = mesh.overheard.take().unwrap();
-            let payloads = frames.iter().map(|it| Payload::from_frame(it).unwrap());
+            // A run frame holds only its sender's own transactions, so it is never a returned one.
+            let payloads = frames
+                .iter()
+                .filter_map(|frame| Payload::from_frame(frame).ok());
             let classes = payloads.map(|it| it.transaction().data().class());
             returned += classes.filter(|&it| it == Class::Application).count();
             mesh.crash(leaf, true);
