@@ -217,6 +217,7 @@ fn cli_guide_examples_work_as_printed() {
         ("access", "Example"),
         ("access", "Name other nodes"),
         ("backups", "Example"),
+        ("backups", "When a store fails"),
         ("delivery", "Example"),
         ("diagnostics", "Example"),
         ("files", "Example"),
@@ -227,15 +228,10 @@ fn cli_guide_examples_work_as_printed() {
         ("operating", "Example"),
         ("receiving", "Example"),
         ("receiving", "Separate several programs"),
+        ("rooms", "Example"),
     ];
-    if is_of_a_release() {
-        sections.push(("recovery", "Example"));
-    } else {
-        sections.extend([
-            ("backups", "When a store fails"),
-            ("rooms", "Example"),
-            ("tables", "Example"),
-        ]);
+    if !is_of_a_release() {
+        sections.push(("tables", "Example"));
     }
     for (guide, heading) in sections {
         // scripts/checks/examples needs the name of every example that fails.
