@@ -235,7 +235,6 @@ impl World<'_> {
             node.clock.ahead_ms += i64::try_from(for_ms).unwrap_or_default();
         }
         self.skipped_ms += for_ms;
-        self.delivery.checks.note_outage(for_ms);
         // Resent messages from before the outage have expired.
         self.wrong_clocks.outage_ms = Some(self.now_ms);
     }

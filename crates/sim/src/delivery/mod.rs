@@ -202,7 +202,7 @@ pub(crate) struct Workload {
     pub(crate) config: Deliveries,
     pub(crate) counts: DeliveryCounts,
     budgets: Budgets,
-    pub(crate) checks: QueueChecks,
+    checks: QueueChecks,
     control: control::Control,
     disks: BTreeMap<usize, disk::Disk>,
     /// The request without a definite answer, by sender and destination. With only one at a time,

@@ -7,12 +7,10 @@
 //! rollback, until an answer reveals the rollback. A message may arrive under a second id if both ends went back; the
 //! sender must report that id, unless it had the message both before and after. A sender need not report a rollback
 //! that an operator made, or one whose cancelled or expired message either end has forgotten.
-//!
-//! The evidence of a delivery lasts for 30 days, since the destination may then evict the conversation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_delivery::{MessageId, SendState, TTL_MAX_MS};
+use overlane_delivery::{MessageId, SendState};
 
 use super::{Flow, QueueChecks, Serial, never_arrives};
 
@@ -36,22 +34,9 @@ pub(crate) struct Reports {
     pub(super) erased: BTreeSet<Serial>,
     /// The messages that were ever in `erased`. Their destination may have forgotten their first id.
     pub(super) once_erased: BTreeSet<Serial>,
-    /// The messages that were delivered before an outage that outlasted their evidence.
-    outdated: BTreeSet<Serial>,
 }
 
 impl QueueChecks {
-    /// All nodes are off for this long.
-    pub(crate) fn note_outage(&mut self, for_ms: u64) {
-        if for_ms > TTL_MAX_MS {
-            let sent = self.sent.iter();
-            let delivered = sent.filter(|(_, sent)| sent.ended == Some(SendState::Delivered));
-            self.reports
-                .outdated
-                .extend(delivered.map(|(serial, _)| serial));
-        }
-    }
-
     /// Describes an exception to the guarantees that its sender has not reported, once every flow
     /// has carried a last message.
     pub(crate) fn unreported_exception(
@@ -108,7 +93,6 @@ impl QueueChecks {
         sent.find_map(|(serial, sent)| {
             let flow @ (from, to) = (sent.from, sent.to);
             if reports.erased.contains(serial)
-                && !reports.outdated.contains(serial)
                 && !reports.reverted.contains(&from)
                 && !reports.gaps.contains(&flow)
             {
