@@ -251,7 +251,7 @@ impl Exposures {
                 .map_or(Ok(false), |home| save(home, port, new.as_ref()));
             match (saved, old) {
                 (Ok(was_saved), old) => Ok(was_saved || old.is_some()),
-                (Err(StreamError::NotSaved(cause)), _) if new.is_none() => Err(not_saved(format!(
+                (Err(StreamError::NotSaved(cause)), Some(_)) if new.is_none() => Err(not_saved(format!(
                     "{cause}; port {port} is closed only until the next start, so repeat the command"
                 ))),
                 // An `expose` that fails grants nothing, and the earlier audience keeps its access.
