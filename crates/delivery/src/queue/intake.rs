@@ -125,10 +125,12 @@ impl Incoming {
         acked: u64,
         is_evictable: bool,
         restore_gaps: &mut OrderedSet<Did>,
-    ) {
+    ) -> Stored {
         self.lost = self.loss(acked);
         // An evicted conversation begins again at zero, and has lost nothing.
-        let may_be_evicted = is_evictable && self.next == 0;
+        let may_be_evicted = is_evictable
+            && self.next == 0
+            && cx.rows.get::<bool>(&self.eviction_row(cx))?.is_some();
         if acked > self.next && !may_be_evicted {
             cx.counters.restore_gaps += 1;
             if restore_gaps.len() < CONVERSATIONS_MAX {
@@ -137,6 +139,18 @@ impl Incoming {
             let (from, at_most) = (self.from, acked - self.next);
             tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
         }
+        Ok(())
+    }
+
+    /// Conversations share these rows, so that clients which never return cannot fill the store with them.
+    fn eviction_row(&self, cx: &Context) -> Vec<u8> {
+        let [first, ..] = self.id(cx);
+        Table::EvictedIncoming.key(&[first])
+    }
+
+    /// Records that the store forgets this conversation on purpose.
+    fn note_eviction(&self, cx: &mut Context) {
+        cx.rows.put(self.eviction_row(cx), &true);
     }
 
     /// Sets disk space aside for the parts that are still to come.
@@ -545,7 +559,7 @@ impl ReceiveQueue {
             return Ok(());
         }
         let is_evictable = lineage.is_some_and(|lineage| lineage.is_evictable(None));
-        incoming.report_loss(cx, bundle.acked, is_evictable, &mut intake.restore_gaps);
+        incoming.report_loss(cx, bundle.acked, is_evictable, &mut intake.restore_gaps)?;
         // Another history of its sender may have a smaller message at that offset.
         incoming.rejected.take_if(|offset| {
             let record = bundle
@@ -706,7 +720,7 @@ impl ReceiveQueue {
                     self.mailed_acks.owe(cx, key, false);
                 }
             }
-            incoming.report_loss(cx, acked, is_evictable, &mut self.intake.restore_gaps);
+            incoming.report_loss(cx, acked, is_evictable, &mut self.intake.restore_gaps)?;
             incoming.drop_partial(cx, &mut self.pages)?;
             self.intake
                 .skips
@@ -857,6 +871,7 @@ impl ReceiveQueue {
             }
             // Unread messages keep their conversation: a new one could reuse their ids.
             if idle_ms > CONVERSATION_IDLE_MS && !has_queued(cx, incoming.id(cx))? {
+                incoming.note_eviction(cx);
                 self.intake.passed.settle(cx, key, u64::MAX);
                 self.unload(cx, key)?;
             } else {

@@ -2,9 +2,10 @@
 
 use overlane_delivery::*;
 
+use crate::hostile::bundle;
 use crate::kept::failed;
 use crate::node::{Contents, texts};
-use crate::pair::{A, B, Pair};
+use crate::pair::{A, B, HOLDER, Pair};
 use crate::rollbacks::{assert_states, settle};
 
 fn pay(pair: &mut Pair, key: &str, bytes: usize) -> SendStatus {
@@ -187,12 +188,25 @@ fn a_link_costs_one_probe_which_is_repeated_only_until_it_is_answered() {
 }
 
 #[test]
-fn a_message_after_months_makes_no_loss_of_an_evicted_conversation() {
-    for is_switched_off in [false, true] {
+fn a_message_after_months_tells_a_restore_from_an_eviction() {
+    for (is_switched_off, is_restored) in
+        [(false, false), (true, false), (false, true), (true, true)]
+    {
+        let case = format!("off: {is_switched_off}, restored: {is_restored}");
         let mut pair = Pair::acquainted();
         pair.link(false);
         pair.holds = false;
-        pair.b.pass(CONVERSATION_IDLE_MS);
+        if is_restored {
+            pair.b.restore(Contents::default());
+        }
+        pair.b.pass(CONVERSATION_IDLE_MS + 1);
+        // A sender that reaches its limit makes the node evict what is idle.
+        for epoch in 0..=EPOCHS_MAX as u64 {
+            pair.b.arrive(bundle(HOLDER, epoch, 0, &[(0, "x")]));
+        }
+        pair.b.drain();
+        assert_eq!(pair.b.stats().conversations, EPOCHS_MAX as u64, "{case}");
+        pair.b.restart();
         if is_switched_off {
             // This downtime counts only once the link has confirmed the clock, which is after the send.
             pair.a.now.wall_ms += CONVERSATION_IDLE_MS;
@@ -201,15 +215,12 @@ fn a_message_after_months_makes_no_loss_of_an_evicted_conversation() {
             pair.a.pass(CONVERSATION_IDLE_MS);
         }
         pair.send(["later"]);
-        restore_and_link(&mut pair, &Contents::default());
+        pair.link(true);
         pair.run(30);
-        assert_eq!(failed(&mut pair.a), [], "off: {is_switched_off}");
-        assert_eq!(texts(&pair.b.drain()), ["later"], "off: {is_switched_off}");
-        assert_eq!(
-            pair.b.stats().restore_gap_senders,
-            [],
-            "off: {is_switched_off}"
-        );
+        assert_eq!(failed(&mut pair.a), [], "{case}");
+        assert_eq!(texts(&pair.b.drain()), ["later"], "{case}");
+        let gaps = Vec::from_iter(is_restored.then_some(A));
+        assert_eq!(pair.b.stats().restore_gap_senders, gaps, "{case}");
     }
 }
 

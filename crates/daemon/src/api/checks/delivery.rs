@@ -510,7 +510,7 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let meaning = "messages delivered after the backup are missing, and senders have deleted them \
                    (a rollback or a repair has the same effect)";
     let next =
-        "their senders list them with `overlane outbox list --failed` on their machines; ask for any that were not processed"
+        "their senders list the recent ones with `overlane outbox list --failed` on their machines; ask for any that were not processed"
             .to_owned();
     Some(step.but(Severity::Past, meaning, next).counting(*gaps))
 }

@@ -60,6 +60,7 @@ pub(crate) fn expire(cx: &mut Context, row: &[u8]) -> Stored<bool> {
     if cx.clock.until_ms(dormant.expires) > 0 || has_queued(cx, id)? {
         return Ok(false);
     }
+    dormant.incoming.note_eviction(cx);
     cx.rows.delete(Table::Passed.key(&id));
     dormant.count(cx, u64::saturating_sub).map(|()| true)
 }
