@@ -239,7 +239,8 @@ pub(super) struct Quota {
 #[derive(Debug, Clone, Default, Hash)]
 struct Records {
     places: OrderedMap<StreamKey, usize>,
-    buckets: Vec<(StreamKey, Bucket)>,
+    /// Each bucket with its stream and its time in `resting`.
+    buckets: Vec<(StreamKey, Bucket, u64)>,
     /// Unused indexes.
     free: Vec<usize>,
     /// Each used index once, with a lower bound on the time at which its bucket is full.
@@ -298,7 +299,9 @@ impl Quota {
             return;
         };
         if let Some(place) = records.places.remove(stream) {
-            records.resting.retain(|(_, resting)| *resting != place);
+            if let Some(&(_, _, at_ms)) = records.buckets.get(place) {
+                records.resting.remove(&(at_ms, place));
+            }
             records.free.push(place);
         }
         if let Some(bucket) = before {
@@ -311,7 +314,7 @@ impl Quota {
     pub(super) fn bucket(&self, stream: &StreamKey) -> Option<Bucket> {
         let records = self.classes.get(usize::from(stream.class.index()))?;
         let place = records.places.get(stream)?;
-        records.buckets.get(*place).map(|(_, bucket)| *bucket)
+        records.buckets.get(*place).map(|(_, bucket, _)| *bucket)
     }
 
     /// Quota records in use in one class.
@@ -325,15 +328,16 @@ impl Quota {
 impl Records {
     fn bucket_mut(&mut self, stream: &StreamKey) -> Option<&mut Bucket> {
         let place = self.places.get(stream)?;
-        self.buckets.get_mut(*place).map(|(_, bucket)| bucket)
+        self.buckets.get_mut(*place).map(|(_, bucket, _)| bucket)
     }
 
     fn put(&mut self, place: usize, stream: StreamKey, bucket: Bucket, limits: &QuotaLimits) {
-        self.resting.insert((bucket.full_at_ms(limits), place));
+        let at_ms = bucket.full_at_ms(limits);
+        self.resting.insert((at_ms, place));
         self.places.insert(stream, place);
         match self.buckets.get_mut(place) {
-            Some(held) => *held = (stream, bucket),
-            None => self.buckets.push((stream, bucket)),
+            Some(held) => *held = (stream, bucket, at_ms),
+            None => self.buckets.push((stream, bucket, at_ms)),
         }
     }
 
@@ -359,7 +363,7 @@ impl Records {
                 return Err(QuotaRefusal::Records);
             };
             self.resting.remove(&(at_ms, place));
-            let Some((stream, bucket)) = self.buckets.get(place) else {
+            let Some((stream, bucket, resting_ms)) = self.buckets.get_mut(place) else {
                 continue;
             };
             let full_at_ms = bucket.full_at_ms(&limits.of(stream));
@@ -367,6 +371,7 @@ impl Records {
                 self.places.remove(stream);
                 return Ok(place);
             }
+            *resting_ms = full_at_ms;
             self.resting.insert((full_at_ms, place));
         }
     }
