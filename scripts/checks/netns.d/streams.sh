@@ -59,6 +59,6 @@ for node in near far; do
   [ "$(at "$node" ssh "${options[@]}" shop echo hello)" = hello ] || fail "ssh from $node to a full disk"
 done
 # The edit cannot be saved, which must not end the session that makes it.
-edit="! $OVERLANE --home $W/shop expose 22 --to near,far,hub 2>/dev/null && sleep 1 && echo alive"
+edit="! $OVERLANE --home $W/shop expose 22 --to near,far,hub --target 127.0.0.1:2222 2>/dev/null && sleep 1 && echo alive"
 [ "$(at far ssh "${options[@]}" shop "$edit")" = alive ] || fail "a failed expose has ended a session"
 echo "ssh reaches a member whose disk is full"

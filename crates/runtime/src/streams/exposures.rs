@@ -240,26 +240,24 @@ impl Exposures {
                 .lock()
                 .get(&port)
                 .map(|served| served.exposure.lock().clone());
-            // Access ends at once, even if the disk is full.
-            match &new {
-                Some(new) => this.serve(new.clone())?,
-                None => this.close(port),
+            let store = |exposure: Option<&Exposure>| {
+                let home = this.home.as_ref();
+                home.map_or(Ok(false), |home| save(home, port, exposure))
+            };
+            if let Some(new) = new {
+                // An `expose` that fails grants nothing, and ends no stream.
+                store(Some(&new))?;
+                let served = this.serve(new);
+                served.or_else(|error| store(old.as_ref()).and(Err(error)))?;
+                return Ok(old.is_some());
             }
-            let saved = this
-                .home
-                .as_ref()
-                .map_or(Ok(false), |home| save(home, port, new.as_ref()));
-            match (saved, old) {
-                (Ok(was_saved), old) => Ok(was_saved || old.is_some()),
-                (Err(StreamError::NotSaved(cause)), Some(_)) if new.is_none() => Err(not_saved(format!(
+            // Access ends at once, even if the disk is full.
+            this.close(port);
+            match store(None) {
+                Err(StreamError::NotSaved(cause)) if old.is_some() => Err(not_saved(format!(
                     "{cause}; port {port} is closed only until the next start, so repeat the command"
                 ))),
-                // An `expose` that fails grants nothing, and the earlier audience keeps its access.
-                (Err(error), Some(old)) if new.is_some() => this.serve(old).and(Err(error)),
-                (Err(error), _) => {
-                    this.close(port);
-                    Err(error)
-                }
+                saved => Ok(saved? || old.is_some()),
             }
         });
         edited.await.unwrap_or(Err(StreamError::Closed))
