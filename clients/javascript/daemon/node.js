@@ -814,7 +814,8 @@ export class OverlaneNode {
 
   /**
    * Lets running handlers finish, completes pending sends and posts, and ends the consumers and downloads. A daemon that
-   * a client started stops too, unless another client keeps it running.
+   * a client started stops too, unless another client keeps it running. It first waits until the data of each ended stream
+   * has arrived, and rejects if that fails.
    * @returns {Promise<void>}
    */
   close() {
@@ -825,12 +826,13 @@ export class OverlaneNode {
       await this.#bodies.drained();
       await Promise.all([this.#sends.settled, this.#groups.settled(), this.#live.close(), ...[...this.#consumers].map((it) => it.close())]);
       for (const transfer of this.#transfers) transfer.abort(new OverlaneError("node/closed", "usage", "this client is closed"));
-      // A stream keeps an on-demand daemon running until the member has all its data.
       for (const stream of this.#streams) {
         if (!stream.writableEnded) stream.destroy(new OverlaneError("node/closed", "usage", "this client is closed"));
       }
+      const uploads = await Promise.allSettled([...this.#streams].map((stream) => stream._settle()));
       await this.#session.close();
       this.#resolveClosed(undefined);
+      for (const upload of uploads) if (upload.status === "rejected") throw upload.reason;
     })();
     // Closing waits for the handlers, so they must not wait for it.
     return workers.some((worker) => worker.isCaller) ? Promise.resolve() : this.#closing;

@@ -4,7 +4,7 @@ import { OverlaneError } from "../errors.js";
 
 export const STREAM_PROTOCOL = "overlane-stream/1";
 // A frame is one byte for its kind, three for its length, and a body.
-const DATA = 0, END = 1, ERROR = 2;
+const DATA = 0, END = 1, ERROR = 2, DONE = 3;
 const HEAD_BYTES = 4;
 const BODY_MAX_BYTES = 1 << 16;
 
@@ -17,6 +17,7 @@ export class MemberStream extends Duplex {
   #hasEnd = false;
   #hasSentEnd = false;
   #isDone = false;
+  #isReading = true;
   #finish = () => {};
 
   /** @param {any} connection A socket. */
@@ -43,6 +44,7 @@ export class MemberStream extends Duplex {
    * @param {Buffer} body
    */
   #handle(kind, body) {
+    if (kind <= END && !this.#isReading) return;
     if (kind === DATA) {
       if (!this.push(body)) this.#socket.pause();
     } else if (kind === END) {
@@ -57,7 +59,21 @@ export class MemberStream extends Duplex {
     } else {
       this.#isDone = true;
       this.#finish();
+      if (!this.#isReading) this.#socket.destroy();
     }
+  }
+
+  /** Reads no more of a stream that was ended, and resolves once the member has all its data. */
+  async _settle() {
+    if (this.#isDone || this.destroyed) return;
+    this.#isReading = false;
+    this.#socket.resume();
+    if (this.#hasSentEnd) this.#socket.write(head(DONE, 0));
+    // The caller gets a failure, so it needs no listener of its own.
+    this.on("error", () => {});
+    await new Promise((resolve) => this.#socket.once("close", resolve));
+    if (this.errored) throw this.errored;
+    if (!this.#hasEnd) this.destroy();
   }
 
   _read() {
@@ -83,6 +99,7 @@ export class MemberStream extends Duplex {
     if (this.#hasEnd) this.#finish = callback;
     const awaitsDone = this.#hasEnd;
     this.#socket.write(head(END, 0), (error) => error || awaitsDone || callback());
+    if (!this.#isReading) this.#socket.write(head(DONE, 0));
   }
 
   /** @type {(error: Error | null, callback: (error: Error | null) => void) => void} */

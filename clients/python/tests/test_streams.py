@@ -61,9 +61,12 @@ def test_a_stream_closes_by_halves_and_a_failure_is_no_end(tmp_path: Path) -> No
 
 async def upload_and_close(folder: Path) -> bytes:
     arrived: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+    has_closed = asyncio.Event()
 
     async def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         arrived.set_result(await reader.read())
+        # A target that never closes must not hold up the sender.
+        await has_closed.wait()
         writer.close()
 
     async with await asyncio.start_server(take, "127.0.0.1", 0) as server, AsyncNode(folder / "shop") as shop:
@@ -75,8 +78,33 @@ async def upload_and_close(folder: Path) -> bytes:
             writer.write(DATA)
             writer.close()
             await writer.wait_closed()
+        has_closed.set()
         return await arrived
 
 
 def test_an_upload_arrives_whole_after_its_node_is_closed(tmp_path: Path) -> None:
     assert asyncio.run(asyncio.wait_for(upload_and_close(tmp_path), 60)) == DATA
+
+
+async def upload_to_a_stalled_target(folder: Path) -> None:
+    stalled: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+    server = await asyncio.start_server(lambda _reader, writer: stalled.put_nowait(writer), "127.0.0.1", 0)
+    port = server.sockets[0].getsockname()[1]
+    async with AsyncNode(folder / "shop") as shop, AsyncNode(folder / "ann") as ann:
+        await ann.join(await shop.invite("ann"))
+        await shop.expose(port, to="ann")
+        _reader, writer = await ann.open_stream(shop.did, port)
+        writer.write(bytes(32 << 20))
+        writer.close()
+        closing = asyncio.create_task(ann.close())
+        target = await stalled.get()
+        await shop.unexpose(port)
+        for waiting in (closing, writer.wait_closed()):
+            with pytest.raises(OverlaneError, match="stream/revoked"):
+                await waiting
+    target.close()
+    server.close()
+
+
+def test_closing_reports_an_upload_that_does_not_arrive(tmp_path: Path) -> None:
+    asyncio.run(asyncio.wait_for(upload_to_a_stalled_target(tmp_path), 60))

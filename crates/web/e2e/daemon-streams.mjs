@@ -36,4 +36,27 @@ export async function testStreams(context, root, open) {
   const revoked = assert.rejects(buffer(await ann.openStream(shop.did, port)), { code: "stream/revoked" });
   assert.equal(await shop.unexpose(port), true);
   await revoked;
+
+  // This target never closes, and reads only when the test does.
+  const silent = createServer({ allowHalfOpen: true }, (socket) => context.after(() => socket.on("error", () => {}).destroy()));
+  await once(silent.listen(0, "127.0.0.1"), "listening");
+  context.after(() => silent.close());
+  const silentPort = /** @type {import("node:net").AddressInfo} */ (silent.address()).port;
+  await shop.expose(silentPort, { to: ["ann"] });
+  /** @param {Buffer} bytes */
+  const uploadAndClose = async (bytes) => {
+    const client = await open(join(root, "stream-ann"));
+    const [[socket], stream] = await Promise.all([once(silent, "connection"), client.openStream(shop.did, silentPort)]);
+    stream.end(bytes);
+    return { socket: socket.on("error", () => {}), closing: client.close() };
+  };
+
+  const read = await uploadAndClose(data);
+  const chunks = /** @type {Buffer[]} */ ([]);
+  read.socket.on("data", (/** @type {Buffer} */ chunk) => chunks.push(chunk));
+  await Promise.all([read.closing, once(read.socket, "end")]);
+  assert.deepEqual(Buffer.concat(chunks), data);
+
+  const unread = await uploadAndClose(Buffer.alloc(32 << 20));
+  await Promise.all([assert.rejects(unread.closing, { code: "stream/revoked" }), shop.unexpose(silentPort)]);
 }

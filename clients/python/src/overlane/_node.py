@@ -78,16 +78,20 @@ class AsyncNode:
         return self
 
     async def close(self) -> None:
-        """Stops the consumers. A daemon that a client started stops too, unless another client keeps it running."""
+        """Stops the consumers. A daemon that a client started stops too, unless another client keeps it running.
+
+        It first waits until the data of each ended stream has arrived, and raises `OverlaneError` if that fails.
+        """
         session = self._opened
         if not session or session.process != os.getpid():
             return
         try:
             await asyncio.gather(*(consumer.stop() for consumer in self._consumers), return_exceptions=True)
-            for transport in self._streams:
-                _streams.abort_unended(transport)
+            failure = await _streams.close_all(self._streams)
             await self.objects._close()
             await session.live.close()
+            if failure:
+                raise failure
         finally:
             self._opened = None
             await session.close()

@@ -1,6 +1,7 @@
 """Byte streams: an asyncio transport over the frames of an upgraded connection."""
 
 import asyncio
+from collections.abc import Iterable
 from typing import Any
 from urllib.parse import urlencode
 
@@ -42,7 +43,9 @@ class _Tunnel(Upgrading):
         self.outer = _Transport(self)
         self.protocol.connection_made(self.outer)
         self.is_closed = False
-        self._error: OverlaneError | None = None
+        self.is_reading = True
+        self.ended = asyncio.Event()
+        self.error: OverlaneError | None = None
 
     def send(self, kind: int, body: bytes | memoryview = b"") -> None:
         if self.transport and not self.transport.is_closing():
@@ -65,6 +68,8 @@ class _Tunnel(Upgrading):
         self._input = data[position:]
 
     def _handle(self, kind: int, body: bytes) -> None:
+        if kind in {DATA, END} and not self.is_reading:
+            return
         if kind == DATA:
             self.reader.feed_data(body)
         elif kind == END:
@@ -72,18 +77,19 @@ class _Tunnel(Upgrading):
             self.reader.feed_eof()
         else:
             self.is_closed = True
-            self._error = parse_refusal(body) if kind == ERROR else None
+            self.error = parse_refusal(body) if kind == ERROR else None
             self.abort()
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
         if not self.is_closed:
-            self._error = OverlaneError("stream/lost", "unreachable", "the stream was lost: this node has stopped")
+            self.error = OverlaneError("stream/lost", "unreachable", "the stream was lost: this node has stopped")
         if self._upgrade.cancelled() or not self._upgrade.result():
             # After a local close, asyncio would give the reader an EOF.
             cut = OverlaneError("stream/reset", "unreachable", "the stream was closed before its end")
-            self.reader.set_exception(self._error or cut)
-            self.protocol.connection_lost(self._error)
+            self.reader.set_exception(self.error or cut)
+            self.protocol.connection_lost(self.error)
+        self.ended.set()
 
 
 class _Transport(asyncio.Transport):
@@ -109,10 +115,10 @@ class _Transport(asyncio.Transport):
     def close(self) -> None:
         self.write_eof()
         self._is_closing = True
-        # After the other end's data, the daemon's last frame says whether this end's has arrived.
-        if self._tunnel.transport and not self._tunnel.reader.has_end:
-            self._tunnel.is_closed = True
-            self._tunnel.transport.close()
+        # The daemon's last frame says whether this end's data has arrived, and closes the connection.
+        if self._tunnel.is_reading:
+            self._tunnel.is_reading = False
+            self._tunnel.send(DONE)
         self.resume_reading()
 
     def abort(self) -> None:
@@ -131,10 +137,18 @@ class _Transport(asyncio.Transport):
             self._tunnel.transport.resume_reading()
 
 
-def abort_unended(transport: asyncio.WriteTransport) -> None:
-    """A stream keeps an on-demand daemon running until the member has all its data."""
-    if isinstance(transport, _Transport) and not transport._has_sent_end:
-        transport.abort()
+async def close_all(transports: Iterable[asyncio.WriteTransport]) -> OverlaneError | None:
+    """Aborts the streams that were not ended, and waits until the others have arrived. Returns the first failure."""
+    waiting = []
+    for transport in transports:
+        if isinstance(transport, _Transport) and transport._has_sent_end and transport._tunnel.transport:
+            transport.close()
+            waiting.append(transport._tunnel)
+        else:
+            transport.abort()
+    for tunnel in waiting:
+        await tunnel.ended.wait()
+    return next((tunnel.error for tunnel in waiting if tunnel.error), None)
 
 
 async def open_stream(address: Address, peer: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -33,7 +33,8 @@ const DATA: u8 = 0;
 const END: u8 = 1;
 /// From the daemon: a [`Refusal`] as JSON.
 const ERROR: u8 = 2;
-/// From the daemon: both directions have ended, and the other node has all the data.
+/// From the daemon: the other node has all the data, and nothing follows. From the client, after its end: it reads no
+/// more data, and waits for that answer.
 const DONE: u8 = 3;
 
 /// How long the connection stays open after its last frame.
@@ -182,7 +183,7 @@ pub(super) async fn open_stream(
         )));
     }
     let permit = daemon.capacity.admit_stream()?;
-    let attachment = daemon.attachments.attach().ok_or(ApiError::Stopping)?;
+    let attachment = daemon.attachments.hold().ok_or(ApiError::Stopping)?;
     let stream = streams.open(peer, params.port).await?;
     let upgrade = hyper::upgrade::on(&mut request);
     tokio::spawn(async move {
@@ -195,19 +196,31 @@ pub(super) async fn open_stream(
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }
 
-/// The attachment keeps an on-demand daemon running until the member has the client's data, even if the client has exited.
+/// The attachment keeps an on-demand daemon running until the stream ends. The member thus gets an ended upload even if
+/// its client has exited.
 async fn serve(stream: Stream, connection: Upgraded, attachment: Attachment) {
     let (mut reader, mut writer) = split(connection);
     let has_sent_all = Notify::new();
+    let mut is_client_done = false;
     let up = async {
         let received = receive_all(&mut reader, &stream).await;
-        drop(attachment);
+        if matches!(received, Err(Broken::Write(_))) {
+            // A client that cannot write may never read what the member has completed.
+            let mut sink = tokio::io::sink();
+            tokio::select! {
+                () = has_sent_all.notified() => {}
+                _ = tokio::io::copy(&mut reader.0, &mut sink) => {}
+            }
+        }
         received?;
         // A client that closes now has stopped reading, which a silent member would never show.
         tokio::select! {
             biased;
             () = has_sent_all.notified() => Ok(()),
-            _ = reader.next() => Err(Broken::Read(io::ErrorKind::UnexpectedEof.into())),
+            frame = reader.next() => {
+                is_client_done = matches!(frame, Ok(TunnelFrame::Done));
+                Err(Broken::Read(io::ErrorKind::UnexpectedEof.into()))
+            }
         }
     };
     let down = async {
@@ -216,13 +229,13 @@ async fn serve(stream: Stream, connection: Upgraded, attachment: Attachment) {
         sent
     };
     let ended = both(&stream, up, down).await;
-    drop(stream);
-    let refusal = ended
-        .err()
-        .map(|error| match error.downcast::<StreamError>() {
+    drop((stream, attachment));
+    let refusal = ended.err().filter(|_| !is_client_done).map(|error| {
+        match error.downcast::<StreamError>() {
             Ok(error) => Refusal::of(&error),
             Err(error) => Refusal::of(&bad_request(error.to_string())),
-        });
+        }
+    });
     let last = async {
         let sent = match refusal {
             Some(refusal) => writer.send(ERROR, &serde_json::to_vec(&refusal)?).await,
@@ -249,7 +262,7 @@ async fn receive_all(reader: &mut TunnelReader, mut stream: &Stream) -> Result<(
             TunnelFrame::End => return stream.shutdown().await.map_err(Broken::Write),
             TunnelFrame::Error(_) | TunnelFrame::Done => {
                 return Err(Broken::Read(io::Error::other(
-                    "only the daemon sends this kind of frame",
+                    "a client sends only data before its end",
                 )));
             }
         }
