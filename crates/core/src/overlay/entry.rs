@@ -162,16 +162,25 @@ impl NameEntry {
             self.is_ordered = other.is_ordered;
         }
         if has_tags {
-            let is_latest = |mark: &&TagMark| {
-                let latest = self.standing(&mark.tag).max(other.standing(&mark.tag));
-                (mark.at_ms, mark.is_withdrawn) == latest
+            let floor_ms = self.floor_ms.max(other.floor_ms);
+            let latest = |mark: &TagMark| {
+                let standing = self.standing(&mark.tag).max(other.standing(&mark.tag));
+                let (at_ms, is_withdrawn) = standing;
+                // A mark that loses to the lower floor is withdrawn then. Dropped, it would count from the higher one.
+                let is_needed =
+                    standing != (floor_ms, true) || standing == (mark.at_ms, mark.is_withdrawn);
+                is_needed.then(|| TagMark {
+                    tag: mark.tag.clone(),
+                    at_ms,
+                    is_withdrawn,
+                })
             };
             let all = self.marks.iter().chain(&other.marks);
-            let mut marks = Vec::from_iter(all.filter(is_latest).cloned());
+            let mut marks = Vec::from_iter(all.filter_map(latest));
             marks.sort_by(|one, other| one.tag.cmp(&other.tag));
             marks.dedup();
             self.marks = marks;
-            self.floor_ms = self.floor_ms.max(other.floor_ms);
+            self.floor_ms = floor_ms;
         }
         if other.key > self.key {
             self.key.clone_from(&other.key);
@@ -275,5 +284,33 @@ impl<'a> Decode<'a> for NameEntry {
             && entry.former_shapes.is_sorted_by(|one, next| one < next)
             && entry.marks.is_sorted_by(|one, next| one.tag < next.tag);
         is_valid.then_some(entry).ok_or(invalid)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_tags_merge_alike_in_any_order() {
+        let entry = |floor_ms, granted_ms: Option<u64>| {
+            let mut entry = NameEntry::new(Did([1; 20]));
+            if let Some(at_ms) = granted_ms {
+                entry.set_tag("shop", true, at_ms);
+            }
+            entry.floor_ms = floor_ms;
+            entry
+        };
+        // The tag is granted at 5, withdrawn by 7, and granted again at 8.
+        let mut entries = [entry(10, Some(5)), entry(7, None), entry(0, Some(8))];
+        for _ in 0..3 {
+            entries.rotate_left(1);
+            for (second, third) in [(1, 2), (2, 1)] {
+                let mut merged = entries[0].clone();
+                merged.absorb(&entries[second]);
+                merged.absorb(&entries[third]);
+                assert_eq!(merged, entry(10, Some(8)));
+            }
+        }
     }
 }
