@@ -58,7 +58,7 @@ pub struct MemberStatus {
     pub open_invitations: Vec<InvitationId>,
     /// Its tags in the directory and as a contact, in alphabetical order.
     pub tags: Vec<String>,
-    /// Those that it has as a contact of this node.
+    /// Those that it has only as a contact of this node.
     pub local_tags: Vec<String>,
     /// Whether it accepts messages only from the owner and the administrators.
     pub is_confined: bool,
@@ -245,7 +245,9 @@ fn statuses(
         let entry = membership.names().entry(did);
         let held = entry.and_then(|entry| membership.names().find(&entry.name));
         let contested = held.filter(|held| held.rival.is_some() && !is_removed);
-        let mut tags = BTreeSet::from_iter(contacts.tags(did));
+        let mut local_tags = contacts.tags(did);
+        local_tags.retain(|tag| membership.tags_of(did).all(|shared| shared != tag));
+        let mut tags = BTreeSet::from_iter(local_tags.iter().cloned());
         tags.extend(membership.tags_of(did).map(str::to_owned));
         // A member that an administrator has admitted may dial only that node.
         let would_dial = seen.as_ref().map_or(admits_alone, |seen| {
@@ -279,7 +281,7 @@ fn statuses(
                 Vec::new()
             },
             tags: Vec::from_iter(tags),
-            local_tags: contacts.tags(did),
+            local_tags,
             is_confined: membership.confines(did),
             is_linked: !is_removed && seen.as_ref().is_some_and(|seen| seen.is_linked),
             is_online,

@@ -32,6 +32,11 @@ fn every_member_gets_its_own_message_under_one_id() {
     run(&owner, "send --all ann hi --json").is_refused(2, "cli/usage");
     let mistyped = run(&owner, "send --tag pumsp hi");
     assert!(mistyped.err.contains("the tags are pumps"), "{mistyped:?}");
+    out(&owner, &format!("contact tag {} pumps mine", ann.did()));
+    let members = object(&owner, "member list")["members"].take();
+    let mut members = members.as_array().expect("members").iter();
+    let listed = members.find(|member| member["did"] == ann.did());
+    assert_eq!(listed.expect("ann")["local_tags"], Value::from(["mine"]));
 
     let first = object(&owner, "send --all first --id one --header kind=test");
     let show = |sent: &Value| format!("outbox show {}", text(&sent["id"]));
