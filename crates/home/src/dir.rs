@@ -431,11 +431,7 @@ impl HomeDir {
     /// Whether the configuration file has the setting with which releases before 0.13.0 published their guests' names.
     #[doc(hidden)]
     pub fn has_published_guests(&self) -> bool {
-        let text = std::fs::read(self.config_path()).unwrap_or_default();
-        let text = overlane_os::text::decode(&text).unwrap_or_default();
-        let file = text.parse::<toml_edit::DocumentMut>().unwrap_or_default();
-        let setting = file.get("overlay").and_then(|table| table.get("names"));
-        setting.and_then(toml_edit::Item::as_bool) == Some(true)
+        crate::config::has_published_guests(&self.config_path())
     }
 
     /// Reads the configuration file and applies `sources`.

@@ -32,7 +32,7 @@ const NON_KEY_VARIABLES: &[&str] = &[
 ];
 
 /// The keys that stored files may still set, and that have no effect.
-const RETIRED_KEYS: [&str; 3] = [
+pub(super) const RETIRED_KEYS: [&str; 3] = [
     "compatibility",
     "limits.key_tables_max_bytes",
     "overlay.names",

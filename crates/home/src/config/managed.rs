@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use toml_edit::{Array, DocumentMut, Value};
 
 use super::keys::KEYS;
+use super::layers::RETIRED_KEYS;
 use super::service::{documents, value_in};
 use super::write::edited;
 use crate::HomeError;
@@ -157,7 +158,9 @@ fn differences(before: &str, after: &str) -> BTreeMap<String, Change> {
         let (base, value) = (value_of(&before, name), value_of(&after, name));
         (base != value).then(|| (name.to_owned(), Change { base, value }))
     };
-    KEYS.iter().filter_map(|spec| change(spec.name)).collect()
+    // A migration may still need a retired key.
+    let names = KEYS.iter().map(|spec| spec.name).chain(RETIRED_KEYS);
+    names.filter_map(change).collect()
 }
 
 fn save_changes(config: &Path, keys: BTreeMap<String, Change>) -> Result<(), HomeError> {
@@ -289,6 +292,34 @@ mod tests {
         expected.limits.links_max = 20;
         assert_eq!(new.config().unwrap(), expected);
         assert!(new.config_path().is_symlink());
+    }
+
+    #[test]
+    fn the_retired_key_for_names_counts_in_every_form() {
+        let root = tempfile::tempdir().unwrap();
+        let cases = [
+            ("", None, false),
+            ("[overlay]\nnames = 'yes'", None, true),
+            ("[overlay]\nnames = true\n[api]\n[api]", None, true),
+            ("", Some(r#"{"base": null, "value": "true"}"#), true),
+            (
+                "overlay.names = true",
+                Some(r#"{"base": "true", "value": "false"}"#),
+                false,
+            ),
+        ];
+        for (index, (text, change, expected)) in cases.into_iter().enumerate() {
+            let home = linked_home(root.path(), &index.to_string(), text);
+            let account = Account::ed25519([1; 32].into()).unwrap();
+            home.init(&account, &Config::default(), &KeyLock::Open)
+                .unwrap();
+            if let Some(change) = change {
+                let stored = format!(r#"{{"version": 1, "keys": {{"overlay.names": {change}}}}}"#);
+                fs::write(changes_path(&home.config_path()), stored).unwrap();
+            }
+            home.set_config("links.max", "10").unwrap();
+            assert_eq!(home.has_published_guests(), expected, "{text} {change:?}");
+        }
     }
 
     #[test]

@@ -210,6 +210,15 @@ fn written(path: &Path) -> Result<RawFile, HomeError> {
     Ok(RawFile { text, mode })
 }
 
+/// Whether the retired key `overlay.names` is on. A file that cannot be read publishes nothing.
+pub(crate) fn has_published_guests(path: &Path) -> bool {
+    let text = written(path).map(|file| file.text).unwrap_or_default();
+    let value = service::value_in(&service::documents(&text), Some("overlay"), "names");
+    value.is_some_and(|value| {
+        crate::input::parse_boolean(value.trim_matches(['"', '\''])) == Ok(true)
+    })
+}
+
 /// Reads the file. A missing one counts as empty and private.
 fn read_file(path: &Path) -> Result<RawFile, HomeError> {
     let read = || -> io::Result<(Vec<u8>, u32)> {
