@@ -44,6 +44,7 @@ impl Terms {
     fn is_canonical(&self) -> bool {
         let ascends = |accounts: &[Did]| accounts.is_sorted_by(|one, next| one < next);
         (self.kind == GroupKind::Table || self.all_writers() == 0)
+            && self.all_writers() <= TABLE_WRITERS_MAX
             && ascends(&self.writers)
             && ascends(&self.former_writers)
     }
