@@ -33,6 +33,7 @@ const RESUME_EVERY: Duration = Duration::from_millis(200);
 /// Where a message is after an attempt.
 enum Outcome {
     Acknowledged,
+    /// Or a request that has failed.
     Parked,
     Queued {
         retry_in_ms: Option<u64>,
@@ -307,7 +308,9 @@ impl Job<'_> {
             // If the node has stopped, this fails too, and ends the command.
             self.settle(op::NACK.call().param("reason", &error)).await?;
             notice(format_args!("the reply to {id} was not sent: {error}"));
+        } else if !is_oversized {
+            return Ok(Outcome::Acknowledged);
         }
-        Ok(Outcome::Acknowledged)
+        Ok(Outcome::Parked)
     }
 }

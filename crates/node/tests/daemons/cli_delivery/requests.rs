@@ -219,3 +219,20 @@ fn an_oversized_reply_over_http_ends_its_request() {
         assert!(text(&failed["message"]).ends_with(&sizes), "{failed}");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_worker_whose_reply_is_oversized_exits_with_1() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    out(&place, "send self first");
+    post(&place, "/v1/receive?lease=1h", &[], "");
+    std::thread::scope(|scope| {
+        let asked = scope.spawn(|| post(&place, "/v1/request?to=self&timeout=90s", &[], ""));
+        let handler = "head -c 60000001 /dev/zero";
+        let ran = place.overlane(["recv", "--count", "1", "--reply", "--exec", handler]);
+        assert_eq!(ran.code, 1, "{ran:?}");
+        let failed = asked.join().expect("an error").json();
+        assert_eq!(failed["error"], "request/failed");
+    });
+}
