@@ -148,7 +148,8 @@ async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Resu
                 break Some(Ok(args.count.map_or(Done::Yes, |_| Done::No)));
             }
             consumer.ack(&taken).await?;
-            if started.elapsed() >= BATCH_TIME_MAX && rendered.is_ok() {
+            // A message whose file is saved already would be saved again after its return.
+            if started.elapsed() >= BATCH_TIME_MAX && rendered.is_ok() && printer.save.is_none() {
                 // The first message may be in the pipe already.
                 let returned = unread.split_off(1);
                 lines.truncate(1);

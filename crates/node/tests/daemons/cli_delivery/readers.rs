@@ -243,3 +243,31 @@ fn law_a_cursor_file_passes_only_the_posts_that_were_read() {
     printed += &run(&place, log).out;
     assert_eq!(printed, out(&place, "group log notes"));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "slow"]
+fn a_slow_reader_of_saved_files_leaves_no_second_copy() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    let folder = place.dir.path();
+    for number in 0..4 {
+        fs::write(folder.join("report.txt"), number.to_string()).expect("a file");
+        out(&place, "send self --file report.txt");
+    }
+    let (mut reader, writer) = std::io::pipe().expect("a pipe");
+    let mut recv = spawn(&place, "recv --save saved --count 4", writer);
+    for number in 0..4 {
+        let path = folder.join(head(&mut reader, 1).trim_end());
+        // The first is read at once, so that the next batch has several.
+        std::thread::sleep(std::time::Duration::from_secs(number.min(1)));
+        assert_eq!(
+            fs::read_to_string(&path).expect("a file"),
+            number.to_string()
+        );
+        fs::remove_file(path).expect("its removal");
+    }
+    assert!(recv.wait().expect("its end").success());
+    let left = fs::read_dir(folder.join("saved")).expect("the folder");
+    assert_eq!(left.count(), 0);
+}
