@@ -154,11 +154,13 @@ impl Node {
             return Err(error.into());
         };
         let saved = self.saved_peers().into_iter().find(|it| it.url == url);
-        match saved.map(|it| named.or(it.did)) {
+        // An invitation names its issuer, which need not be the node at its URL.
+        let server = named.filter(|_| !Invitation::is_invitation(text));
+        match saved.map(|peer| server.or(peer.did).or(named)) {
             Some(Some(did)) => return Ok((did, url)),
             None if error.is_full() => {
                 self.links.keep(&url)?;
-                self.save_peer(&url, named).await?;
+                self.save_peer(&url, server).await?;
             }
             _ => {}
         }
