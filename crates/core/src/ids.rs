@@ -76,7 +76,9 @@ macro_rules! hex_text {
 macro_rules! bytewise_order {
     ($name:ident) => {
         impl Ord for $name {
-            #[inline]
+            // WebAssembly has no instruction that swaps bytes, so each inlined copy would be large.
+            #[cfg_attr(target_family = "wasm", inline(never))]
+            #[cfg_attr(not(target_family = "wasm"), inline)]
             fn cmp(&self, other: &Self) -> Ordering {
                 compare_bytes(&self.0, &other.0)
             }

@@ -100,7 +100,9 @@ fn map<T: Send + Sync + 'static, U: Send + 'static>(
     items: Vec<T>,
     work: impl Fn(&[T]) -> Vec<U> + Send + Sync + 'static,
 ) -> Vec<U> {
-    let Some(workers) = workers.filter(|_| items.len() > POSTS_PER_TASK) else {
+    // A tab has no threads, and so need not download the code of the channel.
+    let is_split = cfg!(not(target_family = "wasm")) && items.len() > POSTS_PER_TASK;
+    let Some(workers) = workers.filter(|_| is_split) else {
         return work(&items);
     };
     let parts = items.len().div_ceil(POSTS_PER_TASK);

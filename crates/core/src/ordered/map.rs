@@ -11,6 +11,7 @@
 )]
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::ops::{Bound, RangeBounds};
 use std::{fmt, mem, slice, vec};
@@ -172,6 +173,12 @@ impl<K, V> OrderedMap<K, V> {
     }
 }
 
+/// Every map with this type of key shares one copy.
+#[inline(never)]
+fn compare<Q: Ord + ?Sized>(one: &Q, other: &Q) -> Ordering {
+    one.cmp(other)
+}
+
 impl<K: Ord, V> OrderedMap<K, V> {
     /// The position of `key`, or where it would be inserted.
     #[inline(never)]
@@ -184,10 +191,10 @@ impl<K: Ord, V> OrderedMap<K, V> {
         };
         let leaf = others.partition_point(|leaf| {
             leaf.last()
-                .is_some_and(|(last, _)| last.borrow().cmp(key).is_lt())
+                .is_some_and(|(last, _)| compare(last.borrow(), key).is_lt())
         });
         let entries = self.leaves.get(leaf).map_or(&[][..], Vec::as_slice);
-        let found = entries.binary_search_by(|(stored, _)| stored.borrow().cmp(key));
+        let found = entries.binary_search_by(|(stored, _)| compare(stored.borrow(), key));
         let at = |index| Position { leaf, index };
         found.map(at).map_err(at)
     }
