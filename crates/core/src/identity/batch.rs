@@ -6,8 +6,8 @@
 //! Invariant (own verdict): a result is released only if every signature that it assumed is valid, and no other
 //! signature can withhold it.
 //!
-//! Invariant (bounded cost): if the batch fails, each signature gets one single check. Invalid signatures therefore
-//! add only the failed batch to the cost of the valid ones.
+//! Invariant (bounded cost): if the batch fails, each signature gets one single check. A value with an invalid
+//! signature therefore costs what a valid one does, which includes its new delegations, plus the failed batch.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;

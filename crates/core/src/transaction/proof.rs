@@ -228,7 +228,7 @@ impl Proof {
             .and_then(|()| delegation.check_life(self.life.issued_ms))
             .map_err(|error| VerifyError::Delegation { role, error })?;
         // Check this signature before the delegation's two, so that a forgery costs us the least
-        // work.
+        // work. A batch postpones it, and so checks the delegation in any case.
         if !is_signed(delegation) {
             return Err(VerifyError::BadSignature { role, did });
         }

@@ -201,7 +201,7 @@ function drawTable() {
 const invitation = ({ id, name, state, expires_ms, uses, admitted, tags }) => item([
   el("p", {}, name && [peerText(name), " "], code(id), " ", chips(tags)),
   detail(`Admitted ${number(admitted.length)} of ${number(uses)}; `,
-    state === "used" ? "used up" : expires_ms === 0 ? "closed by a restore"
+    state === "used" ? "used up" : expires_ms === 0 ? "closed by a restore or a removal"
       : [state === "open" ? "valid until " : "expired ", clock(expires_ms)]),
 ], [state === "open" && button("Revoke", `invitation ${id}`, "revokeInvitation", id)]);
 

@@ -223,7 +223,7 @@ pub(super) const FAMILIES: &[Family] = &[
     gauge(
         "ticket_warnings",
         &["state"],
-        "Shared tickets with uses left that are expiring, expired, or closed by a restore",
+        "Shared tickets with uses left that are expiring, expired, or closed by a restore or a removal",
         |sample| table(&sample.status.ticket_warnings),
     ),
     counter(
