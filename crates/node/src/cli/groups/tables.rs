@@ -227,6 +227,7 @@ fn import(
                     bad_input(format!(
                         "line {number} is too long, or no JSON object such as {{\"key\": \"4711\", \"text\": \"4.50\"}}"
                     ))
+                    .with_remedy("write one object on each line, and import the file again")
                 })?);
                 batch_bytes += line.len();
             }
