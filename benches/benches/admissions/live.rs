@@ -20,6 +20,8 @@ pub(crate) struct LivePair {
     live: Live,
     listener: LiveListener,
     receiver: Node,
+    /// A node runs only while a `Node` of it exists.
+    _sender: Node,
 }
 
 impl LivePair {
@@ -42,6 +44,7 @@ impl LivePair {
             live,
             listener,
             receiver,
+            _sender: sender,
         })
     }
 
