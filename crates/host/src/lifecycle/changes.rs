@@ -16,6 +16,9 @@ use super::ready::Sources;
 /// The time between pings that get no answer.
 const RETRY_MS: u64 = 30_000;
 
+/// A search for a witness that fails is followed by a pause of 1 ms for this many links.
+const LINKS_PER_PAUSE_MS: u64 = 16;
+
 /// Identifies all that a node has signed of its overlay's membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SharedMark {
@@ -34,6 +37,8 @@ pub(super) struct Changes {
     pub(super) shared: Option<SharedMark>,
     /// The mark that an answer to this ping confirms.
     proof: Option<(SharedMark, Ping)>,
+    /// The monotonic time before which no witness is sought.
+    search_at_ms: u64,
 }
 
 impl Changes {
@@ -74,14 +79,22 @@ impl Changes {
         if !self.is_unshared() || is_asked || sources.readiness.dials.is_opening {
             return;
         }
+        // While a fleet enrols, no link is up to date, and every turn would examine them all.
+        if turn.is_before(self.search_at_ms) {
+            return;
+        }
         let candidates = match sources.linked() {
             Some(source) => vec![source],
             None => turn.peer.links().map(|(_, remote)| remote).collect(),
         };
+        let pause_ms = candidates.len() as u64 / LINKS_PER_PAUSE_MS;
         // The newest link is the most likely to be alive.
         let witness = candidates.into_iter().rfind(|&remote| {
             turn.peer.has_usable_link(remote) && turn.peer.has_gossiped_to(remote, turn.now)
         });
+        if witness.is_none() {
+            self.search_at_ms = turn.now.steady_ms + pause_ms;
+        }
         self.proof = self.own.zip(witness.map(|witness| turn.ping(witness)));
     }
 
