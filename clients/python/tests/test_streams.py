@@ -86,6 +86,15 @@ def test_an_upload_arrives_whole_after_its_node_is_closed(tmp_path: Path) -> Non
     assert asyncio.run(asyncio.wait_for(upload_and_close(tmp_path), 60)) == DATA
 
 
+async def time_out_in_an_upload(home: Path, peer: str, port: int) -> None:
+    async with asyncio.timeout(None) as limit, AsyncNode(home) as node:
+        reader, writer = await node.open_stream(peer, port)
+        writer.write(bytes(32 << 20))
+        writer.write_eof()
+        limit.reschedule(0)
+        await reader.read()
+
+
 async def upload_to_a_stalled_target(folder: Path) -> None:
     stalled: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
     server = await asyncio.start_server(lambda _reader, writer: stalled.put_nowait(writer), "127.0.0.1", 0)
@@ -93,6 +102,11 @@ async def upload_to_a_stalled_target(folder: Path) -> None:
     async with AsyncNode(folder / "shop") as shop, AsyncNode(folder / "ann") as ann:
         await ann.join(await shop.invite("ann"))
         await shop.expose(port, to="ann")
+
+        with pytest.raises(TimeoutError):
+            await time_out_in_an_upload(folder / "ann", shop.did, port)
+        (await stalled.get()).close()
+
         _reader, writer = await ann.open_stream(shop.did, port)
         writer.write(bytes(32 << 20))
         writer.close()

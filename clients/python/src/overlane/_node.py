@@ -99,7 +99,11 @@ class AsyncNode:
     async def __aenter__(self) -> Self:
         return await self.open()
 
-    async def __aexit__(self, *_: Any) -> None:
+    async def __aexit__(self, kind: object, *_: Any) -> None:
+        # A timeout or Ctrl-C cancels only once, and closing would then wait for a target that has stalled.
+        if kind is asyncio.CancelledError:
+            for transport in self._streams:
+                transport.abort()
         await self.close()
 
     @property
