@@ -269,6 +269,8 @@ fn law_a_read_only_image_delivers_at_its_thousandth_start() {
         pair.b.pass(CONVERSATION_IDLE_MS);
         let rows = pair.b.backup().rows;
         assert!(rows.keys().all(|key| key[0] != 55) && rows[&[56][..]] == [0]);
+        // Without these rows, a copy that returns would pass for a restore of the destination.
+        assert!(rows.keys().any(|key| key[0] == 120));
     }
 }
 
