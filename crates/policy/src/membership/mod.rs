@@ -605,8 +605,15 @@ impl Membership {
         } else {
             self.next_change_ms(now_ms)
         };
-        let recorded = self.record(account, admitted(since_ms), signer);
-        recorded.map_err(|_| Denied::Unavailable)
+        let change = (account, admitted(since_ms));
+        let recorded = self.rosters.record(&self.authority, change, signer);
+        recorded.map_err(|_| Denied::Unavailable)?;
+        self.refresh_roster();
+        // A stranger changes no name until its enrolment, which follows and refreshes them.
+        if self.names.mentions(account) {
+            self.refresh_names();
+        }
+        Ok(())
     }
 
     fn record(
@@ -626,14 +633,18 @@ impl Membership {
         self.refresh();
     }
 
-    /// Recomputes the roster after a change to the signed rosters or the charter.
+    /// Follows a change to the signed rosters or the charter.
     fn refresh(&mut self) {
+        self.refresh_roster();
+        self.refresh_names();
+    }
+
+    fn refresh_roster(&mut self) {
         self.rosters.prune(&self.authority);
         self.roster = self.rosters.merged(&self.authority);
         let listed = &self.roster;
         self.vouched
             .retain(|&account, &mut since_ms| admitted(since_ms) > listed.standing(account));
-        self.refresh_names();
     }
 
     /// A time after every known change, even if the clock was set back.

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a closed invitation admits nobody until its issuer extends it.
 
+use overlane_core::ordered::OrderedSet;
 use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
 
 use super::invitations::{CLOSED_MS, check_terms};
@@ -122,10 +123,10 @@ impl Membership {
             .filter(|issued| issued.is_shared)
         {
             let id = issued.id();
+            let known = OrderedSet::from_iter(issued.admitted.iter().copied());
             let entries = self.names.entries();
             for entry in entries.filter(|entry| entry.enrolment.ticket == Some(id)) {
-                if issued.admitted.len() < MEMBERS_MAX && !issued.admitted.contains(&entry.account)
-                {
+                if issued.admitted.len() < MEMBERS_MAX && !known.contains(&entry.account) {
                     issued.admitted.push(entry.account);
                 }
                 if entry.closed_ms > issued.closed_ms.max(entry.enrolment.at_ms)

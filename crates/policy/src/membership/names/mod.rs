@@ -21,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
-use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::overlay::{
     NAME_PAGES_MAX, NameEntry, NamePageId, ROSTER_ENTRIES_MAX, Roster, SignedNames,
 };
@@ -54,6 +54,28 @@ pub struct PublishedName {
     pub moved_from: Option<Did>,
     /// Another member that has this name too, or a look-alike. The name is unusable until one of them is renamed.
     pub rival: Option<Did>,
+}
+
+/// A [`PublishedName`] without its text.
+struct Holder {
+    account: Did,
+    moved_from: Option<Did>,
+    rival: Option<Did>,
+}
+
+impl Holder {
+    fn is(&self, held: &PublishedName) -> bool {
+        (self.account, self.moved_from, self.rival) == (held.account, held.moved_from, held.rival)
+    }
+
+    fn of(&self, name: &str) -> PublishedName {
+        PublishedName {
+            name: name.to_owned(),
+            account: self.account,
+            moved_from: self.moved_from,
+            rival: self.rival,
+        }
+    }
 }
 
 record! {
@@ -92,23 +114,33 @@ record! {
 }
 
 /// The directory of a team.
+// Every change of membership copies this value, so its maps share their keys and values.
 #[derive(Debug, Clone, Default)]
 pub struct PublishedNames {
     pages: Pages,
-    pins: OrderedMap<String, Pin>,
+    pins: OrderedMap<Arc<str>, Arc<Pin>>,
     inviter: Option<Inviter>,
     /// Whether this node joined when every move needed its consent, and has not agreed to follow them since.
     needs_consent: bool,
     /// Each account's merged entry.
-    entries: OrderedMap<Did, Listed>,
-    holders: OrderedMap<String, PublishedName>,
+    entries: Entries,
+    holders: OrderedMap<Arc<str>, Arc<PublishedName>>,
 }
 
-#[derive(Debug, Clone)]
+type Entries = OrderedMap<Did, Arc<Listed>>;
+
+#[derive(Debug)]
 struct Listed {
     entry: NameEntry,
     /// Decoded on first use, because that decompresses a curve point.
     key: OnceLock<Option<Box<AccountKey>>>,
+}
+
+impl Listed {
+    fn new(entry: NameEntry) -> Arc<Self> {
+        let key = OnceLock::new();
+        Arc::new(Self { entry, key })
+    }
 }
 
 /// The other fields follow from these and the roster.
@@ -132,12 +164,12 @@ impl PublishedNames {
     /// All names in alphabetical order, including the unusable ones. A removed member keeps its name on the nodes
     /// that knew it, until a member gets that name.
     pub fn iter(&self) -> impl Iterator<Item = &PublishedName> {
-        self.holders.values()
+        self.holders.values().map(Arc::as_ref)
     }
 
     /// Looks up a name, in any case. It may be unusable, which [`Membership::account_named`] checks.
     pub fn find(&self, name: &str) -> Option<&PublishedName> {
-        self.holders.get(&folded_name(name))
+        self.holders.get(&*folded_name(name)).map(Arc::as_ref)
     }
 
     /// The name that an account holds, even if it is unusable.
@@ -145,7 +177,7 @@ impl PublishedNames {
         let listed = self.entry(account).map(|entry| &entry.name);
         let listed = listed.filter(|name| !name.is_empty());
         let name = listed.or(self.inviter.as_ref().map(|inviter| &inviter.name))?;
-        let held = self.holders.get(name);
+        let held = self.holders.get(&**name).map(Arc::as_ref);
         held.filter(|held| held.account == account)
     }
 
@@ -157,12 +189,12 @@ impl PublishedNames {
 
     /// The present name of the account that this node knew by `former`.
     pub fn renamed(&self, former: &str) -> Option<&str> {
-        self.name(self.pins.get(&folded_name(former))?.account)
+        self.name(self.pins.get(&*folded_name(former))?.account)
     }
 
     /// The accounts that a name has led to on this node before its present holder got it, oldest first.
     pub fn former_holders(&self, name: &str) -> impl Iterator<Item = Did> + use<'_> {
-        let pin = self.pins.get(&folded_name(name));
+        let pin = self.pins.get(&*folded_name(name));
         let pending = self.find(name).and_then(|held| held.moved_from);
         let followed = pin.into_iter().flat_map(|pin| pin.former.iter().copied());
         followed.chain(pending)
@@ -176,7 +208,7 @@ impl PublishedNames {
 
     /// An account's public key, if it is published.
     pub fn key(&self, account: Did) -> Option<&AccountKey> {
-        let Listed { entry, key } = self.entries.get(&account)?;
+        let Listed { entry, key } = &**self.entries.get(&account)?;
         let decode = || {
             let key = AccountKey::from_protobuf(&entry.key).ok()?;
             (key.did() == account).then(|| Box::new(key))
@@ -199,6 +231,12 @@ impl PublishedNames {
         self.pages.signed_by(signer)
     }
 
+    /// Whether any page has an entry of `account`, even one that does not count.
+    pub(super) fn mentions(&self, account: Did) -> bool {
+        let mut entries = self.pages.signed().flat_map(|page| &page.subject().entries);
+        entries.any(|entry| entry.account == account)
+    }
+
     pub(super) fn inviter(&self) -> Option<Did> {
         self.inviter.as_ref().map(|inviter| inviter.account)
     }
@@ -213,10 +251,10 @@ impl PublishedNames {
         if std::ptr::eq(self, before) {
             return;
         }
-        for held in self.iter().filter(|held| held.rival.is_none()) {
-            if let Some(pin) = before.pins.get(&held.name)
+        for (name, held) in self.holders.iter().filter(|(_, held)| held.rival.is_none()) {
+            if let Some(pin) = before.pins.get(&**name)
                 && pin.account != held.account
-                && before.holders.get(&held.name) != Some(held)
+                && before.holders.get(&**name) != Some(held)
             {
                 let is_followed = held.moved_from.is_none();
                 tracing::warn!(name = held.name, from = %pin.account, to = %held.account, is_followed, "a name has moved");
@@ -232,12 +270,13 @@ impl PublishedNames {
             let standing = roster.standing(account);
             standing.removed && authority.recovered_ms() == Some(standing.since_ms)
         };
-        let mut alike = OrderedMap::<u64, Vec<&NameEntry>>::new();
-        for Listed { entry, .. } in self.entries.values() {
+        let mut named = OrderedMap::new();
+        for entry in self.entries.values().map(|listed| &listed.entry) {
             if is_publishable(&entry.name) {
-                alike.entry(entry.shape).or_default().push(entry);
+                named.insert((entry.shape, entry.account), entry);
             }
         }
+        let named = Vec::from_iter(named.values().copied());
         let by_shape =
             OrderedMap::from_iter(self.pins.values().map(|pin| (pin.shape, pin.account)));
         let stand_in = self.inviter.as_ref().filter(|inviter| {
@@ -245,22 +284,23 @@ impl PublishedNames {
             is_publishable(&inviter.name)
                 && listed.is_none_or(|listed| listed.entry.name.is_empty())
         });
-        let mut holders = OrderedMap::<String, PublishedName>::new();
+        let mut holders = OrderedMap::<&str, Holder>::new();
         let mut pinned = Vec::new();
-        for entries in alike.values() {
+        let mut claims = Vec::new();
+        for entries in named.chunk_by(|one, other| one.shape == other.shape) {
             // An administrator's choice beats a newcomer's own, even if that member has been removed.
             let is_ordered = entries.iter().any(|entry| entry.is_ordered);
-            let mut claims = entries.clone();
+            entries.clone_into(&mut claims);
             claims.retain(|entry| entry.is_ordered == is_ordered && is_member(entry.account));
             if claims.is_empty() {
                 claims.extend(entries.iter().find(|entry| {
-                    let pin = self.pins.get(&entry.name);
+                    let pin = self.pins.get(&*entry.name);
                     !is_member(entry.account) && pin.is_some_and(|pin| pin.account == entry.account)
                 }));
             }
             for &entry in &claims {
                 let account = entry.account;
-                if let Some(held) = holders.get_mut(&entry.name) {
+                if let Some(held) = holders.get_mut(&*entry.name) {
                     held.rival.get_or_insert(account);
                     continue;
                 }
@@ -268,7 +308,7 @@ impl PublishedNames {
                     .iter()
                     .map(|other| other.account)
                     .find(|other| *other != account);
-                let pin = self.pins.get(&entry.name).map(|pin| pin.account);
+                let pin = self.pins.get(&*entry.name).map(|pin| pin.account);
                 let invited_by = stand_in.filter(|inviter| inviter.name == entry.name);
                 let known = pin
                     .or(by_shape.get(&entry.shape).copied())
@@ -281,52 +321,51 @@ impl PublishedNames {
                 if rival.is_none() && moved_from.is_none() && pin != Some(account) {
                     pinned.push((Pin::of(entry), from));
                 }
-                let name = entry.name.clone();
-                holders.insert(
-                    name.clone(),
-                    PublishedName {
-                        name,
-                        account,
-                        moved_from,
-                        rival,
-                    },
-                );
+                let holder = Holder {
+                    account,
+                    moved_from,
+                    rival,
+                };
+                holders.insert(&entry.name, holder);
             }
         }
-        if let Some(Inviter { account, name }) = stand_in.cloned()
-            && !self.pins.contains_key(&name)
+        if let Some(Inviter { account, name }) = stand_in
+            && !self.pins.contains_key(&**name)
         {
-            let held = PublishedName {
-                name: name.clone(),
-                account,
+            let holder = Holder {
+                account: *account,
                 moved_from: None,
                 rival: None,
             };
-            holders.entry(name).or_insert(held);
+            holders.entry(name).or_insert(holder);
         }
-        self.holders = holders;
-        let shapes = OrderedSet::from_iter(alike.into_keys());
+        // Few holders change, and the others keep their memory.
+        self.holders.retain(|name, held| {
+            let is_same = holders.get(&**name).is_some_and(|holder| holder.is(held));
+            is_same && holders.remove(&**name).is_some()
+        });
+        for (&name, holder) in &holders {
+            self.holders.insert(name.into(), Arc::new(holder.of(name)));
+        }
+        let shapes = Vec::from_iter(named.iter().map(|entry| entry.shape));
         for (pin, from) in pinned {
             self.pin(pin, from);
         }
         while self.pins.len() > NAME_PINS_MAX
             && let Some(oldest) = (self.pins.values())
-                .min_by_key(|pin| (shapes.contains(&pin.shape), pin.since_ms))
+                .min_by_key(|pin| (shapes.binary_search(&pin.shape).is_ok(), pin.since_ms))
                 .map(|pin| pin.name.clone())
         {
-            self.pins.remove(&oldest);
+            self.pins.remove(&*oldest);
         }
     }
 
     /// Pins a name, which may have moved `from` another account.
     fn pin(&mut self, mut pin: Pin, from: Option<Did>) {
         if let Some(from) = from {
-            pin.former.extend(
-                self.pins
-                    .remove(&pin.name)
-                    .into_iter()
-                    .flat_map(|old| old.former),
-            );
+            if let Some(old) = self.pins.remove(&*pin.name) {
+                pin.former.extend(&old.former);
+            }
             pin.former
                 .retain(|former| ![pin.account, from].contains(former));
             pin.former.push(from);
@@ -335,13 +374,15 @@ impl PublishedNames {
             self.pins
                 .retain(|_, other| other.shape != pin.shape || other.account == pin.account);
         }
-        self.pins.insert(pin.name.clone(), pin);
+        self.pins.insert(pin.name.as_str().into(), Arc::new(pin));
     }
 
     /// Writes four items.
     pub(super) fn encode(&self, writer: &mut Writer) {
         writer.list(&Vec::from_iter(self.pages.signed().cloned()));
-        writer.list(&Vec::from_iter(self.pins.values().cloned()));
+        writer.list(&Vec::from_iter(
+            self.pins.values().map(|pin| Pin::clone(pin)),
+        ));
         writer.value(&self.inviter).boolean(self.needs_consent);
     }
 
@@ -366,9 +407,9 @@ impl PublishedNames {
         for page in pages {
             names.pages.insert(page);
         }
-        names
-            .pins
-            .extend(pins.into_iter().map(|pin| (pin.name.clone(), pin)));
+        for pin in pins {
+            names.pin(pin, None);
+        }
         names
     }
 }
@@ -428,15 +469,7 @@ impl Membership {
     pub(super) fn refresh_names(&mut self) {
         let confined = self.is_confined().then_some(self.account);
         let names = Arc::make_mut(&mut self.names);
-        let entries = names.pages.merge(&self.authority, &self.roster, confined);
-        let listed = |entry| Listed {
-            entry,
-            key: OnceLock::new(),
-        };
-        names.entries = entries
-            .into_iter()
-            .map(|(account, entry)| (account, listed(entry)))
-            .collect();
+        names.entries = names.pages.merge(&self.authority, &self.roster, confined);
         names.assign(&self.authority, &self.roster);
         self.follow_tickets();
     }

@@ -17,6 +17,7 @@ use overlane_core::overlay::{
 };
 use overlane_core::wire::cbor::to_vec;
 
+use super::{Entries, Listed};
 use crate::membership::authority::Authority;
 use crate::membership::{Membership, MembershipError};
 
@@ -37,6 +38,8 @@ pub(super) struct Pages(OrderedMap<PageKey, Page>);
 #[derive(Debug, Clone)]
 struct Page {
     signed: Arc<SignedNames>,
+    /// The entries of `signed`, which a merge shares instead of copying them.
+    entries: Arc<Vec<Arc<Listed>>>,
     signer: Did,
     /// Whether its signer still governs.
     is_current: bool,
@@ -79,12 +82,15 @@ fn key_of(page: &SignedNames) -> PageKey {
     )
 }
 
-/// Adds `entry` to what is known of its account. Returns whether it was news.
-fn absorb(known: &mut OrderedMap<Did, NameEntry>, entry: &NameEntry) -> bool {
-    if let Some(known) = known.get_mut(&entry.account) {
-        return known.absorb(entry);
+/// Adds an entry to what is known of its account. Returns whether it was news.
+fn absorb(known: &mut Entries, listed: &Arc<Listed>) -> bool {
+    if let Some(known) = known.get_mut(&listed.entry.account) {
+        let mut entry = known.entry.clone();
+        let is_news = entry.absorb(&listed.entry);
+        *known = Listed::new(entry);
+        return is_news;
     }
-    known.insert(entry.account, entry.clone());
+    known.insert(listed.entry.account, Arc::clone(listed));
     true
 }
 
@@ -119,8 +125,10 @@ impl Pages {
     /// Adds a page. Its other fields are set by the next [`merge`](Self::merge).
     pub(super) fn insert(&mut self, signed: SignedNames) {
         let key = key_of(&signed);
+        let entries = signed.subject().entries.iter().cloned();
         let page = Page {
             signer: signed.signer(),
+            entries: Arc::new(entries.map(Listed::new).collect()),
             signed: Arc::new(signed),
             is_current: false,
             readers: Readers::Unconfined,
@@ -135,13 +143,13 @@ impl Pages {
         authority: &Authority,
         roster: &Roster,
         confined: Option<Did>,
-    ) -> OrderedMap<Did, NameEntry> {
+    ) -> Entries {
         let owner = authority.owner();
         let mut pages = Vec::from_iter(self.0.values_mut().rev());
         pages.sort_by_key(|page| page.signer != owner);
         let mut merged = OrderedMap::new();
         // Only the owner's pages replace those of others. An administrator's could vanish with its dismissal.
-        let mut by_signer = OrderedMap::<Did, OrderedMap<Did, NameEntry>>::new();
+        let mut by_signer = OrderedMap::<Did, Entries>::new();
         let mut owners_serials = OrderedMap::<Did, u64>::new();
         for page in pages {
             page.is_current = authority.governs(page.signer);
@@ -150,7 +158,8 @@ impl Pages {
             if !page.readers.include(confined) {
                 continue;
             }
-            for entry in &page.signed.subject().entries {
+            for listed in page.entries.iter() {
+                let entry = &listed.entry;
                 let account = entry.account;
                 let is_listed = account == owner || roster.entry(account).is_some();
                 let counts = if page.is_current {
@@ -168,19 +177,19 @@ impl Pages {
                     owners_serials
                         .entry(account)
                         .or_insert(page.signed.subject().serial);
-                    absorb(&mut merged, entry)
+                    absorb(&mut merged, listed)
                 } else {
                     let own = by_signer.entry(page.signer).or_default();
                     if let Some(owners) = merged.get(&account) {
-                        own.entry(account).or_insert_with(|| owners.clone());
+                        own.entry(account).or_insert_with(|| Arc::clone(owners));
                     }
-                    absorb(own, entry)
+                    absorb(own, listed)
                 };
                 page.accounts.extend(is_news.then_some(account));
             }
         }
-        for entry in by_signer.values().flat_map(OrderedMap::values) {
-            absorb(&mut merged, entry);
+        for listed in by_signer.values().flat_map(OrderedMap::values) {
+            absorb(&mut merged, listed);
         }
         self.0.retain(|_, page| !page.accounts.is_empty());
         // Signers refuse to go beyond the limit, so only one that lies, or several that race, get here.
@@ -280,13 +289,13 @@ impl Membership {
             return Ok(());
         }
         let mut changed = OrderedMap::new();
-        for entry in &entries {
-            absorb(&mut changed, entry);
+        for entry in entries {
+            absorb(&mut changed, &Listed::new(entry));
         }
-        let mut groups = OrderedMap::<Readers, OrderedMap<Did, NameEntry>>::new();
-        for entry in changed.values() {
-            let group = groups.entry(self.readers_of(entry)).or_default();
-            group.insert(entry.account, entry.clone());
+        let mut groups = OrderedMap::<Readers, Entries>::new();
+        for listed in changed.values() {
+            let group = groups.entry(self.readers_of(&listed.entry)).or_default();
+            absorb(group, listed);
         }
         let mut serial = self.next_change_ms(now_ms);
         for page in self.names.pages.0.values() {
@@ -299,13 +308,18 @@ impl Membership {
                 .accounts
                 .iter()
                 .filter(|account| !changed.contains_key(account));
-            let kept = Vec::from_iter(others.filter_map(|&account| self.names.entry(account)));
-            if let Some(readers) = kept.first().map(|entry| self.readers_of(entry))
-                && kept.iter().all(|entry| self.readers_of(entry) == readers)
+            let kept = Vec::from_iter(others.filter_map(|account| self.names.entries.get(account)));
+            if let Some(readers) = kept.first().map(|listed| self.readers_of(&listed.entry))
+                && kept
+                    .iter()
+                    .all(|listed| self.readers_of(&listed.entry) == readers)
                 && let Some(group) = groups.get_mut(&readers)
                 && group.len() + kept.len() <= group.len().next_multiple_of(NAME_PAGE_ENTRIES_MAX)
             {
-                group.extend(kept.into_iter().map(|entry| (entry.account, entry.clone())));
+                group.extend(
+                    kept.into_iter()
+                        .map(|listed| (listed.entry.account, Arc::clone(listed))),
+                );
             }
         }
         let founder = self.overlay().owner;
@@ -313,7 +327,8 @@ impl Membership {
         let is_owner = self.is_owner();
         let pages = &mut Arc::make_mut(&mut self.names).pages;
         for group in groups.into_values() {
-            for entries in paginate(group.into_values().map(|entry| entry.bounded(latest_ms))) {
+            let entries = group.values().map(|listed| listed.entry.clone());
+            for entries in paginate(entries.map(|entry| entry.bounded(latest_ms))) {
                 if pages.0.len() >= NAME_PAGES_MAX && !is_owner {
                     return Err(MembershipError::Backlog);
                 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::overlay::{
-    NAME_PAGE_ENTRIES_MAX, NameEntry, NamePage, RecoveryKey, RosterMessage, SignedNames,
+    NAME_PAGE_ENTRIES_MAX, NameEntry, NamePage, ROSTER_ENTRIES_MAX, RecoveryKey, RosterMessage,
+    SignedNames,
 };
 use overlane_core::wire::cbor::{from_slice, to_vec};
 
@@ -202,6 +203,29 @@ fn law_a_forgotten_withdrawal_stays_in_force() {
             .has_marked("trial")
     );
     assert!(owner.tags(&till).is_empty() && reader.tags(&till).is_empty());
+}
+
+#[test]
+fn law_an_account_whose_removal_is_forgotten_returns_without_its_tags() {
+    let mut owner = Party::owner(1);
+    let ticket = owner.labelled(owner.ticket(1), None, &["ops"]);
+    let leaver = owner.welcome(2, &ticket, None);
+    // This member's entry keeps their page alive.
+    owner.welcome(3, &ticket, None);
+    owner.remove(&leaver);
+    let mut roster = owner.state.roster().clone();
+    let later = removed(roster.latest_ms() + 1);
+    for number in 0..ROSTER_ENTRIES_MAX {
+        let hash = blake3::hash(&number.to_le_bytes());
+        roster.set(Did(*hash.as_bytes().first_chunk().unwrap()), later);
+    }
+    owner.state.adopt(roster.sign(&owner.signer).unwrap());
+    assert_eq!(owner.state.names().entry(leaver.did()), None);
+
+    let ticket = owner.labelled(owner.ticket(2), None, &["guest"]);
+    owner.welcome(2, &ticket, None);
+    let entry = owner.state.names().entry(leaver.did()).unwrap();
+    assert_eq!(Vec::from_iter(entry.tags()), ["guest"]);
 }
 
 #[test]
