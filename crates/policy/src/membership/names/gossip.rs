@@ -34,6 +34,8 @@ const ENVELOPE_BYTES: u64 = 800;
 pub struct NameGossip {
     /// The pages that every neighbour has been queued for.
     announced: Vec<NamePageId>,
+    /// When they last changed.
+    changed_ms: u64,
     /// The neighbours that have not confirmed them.
     neighbours: OrderedMap<Did, Neighbour>,
     /// The neighbours that have said that they are confined, which the directory may not know.
@@ -85,14 +87,27 @@ impl NameGossip {
         now_ms: u64,
     ) {
         let ids = Vec::from_iter(membership.names.pages.ids());
-        if ids != self.announced {
-            self.announced = ids;
-            for remote in linked {
-                let confirmed = self.confirmed.get(&remote);
-                if confirmed.is_none_or(|ids| *ids != self.ids_for(membership, remote)) {
-                    self.link_up(membership, remote, now_ms);
-                }
+        if ids == self.announced {
+            return;
+        }
+        self.announced = ids;
+        let outdated = Vec::from_iter(linked.filter(|&remote| {
+            let confirmed = self.confirmed.get(&remote);
+            confirmed.is_none_or(|ids| *ids != self.ids_for(membership, remote))
+        }));
+        // A change restarts every exchange. If changes come faster than the offers can leave, as when a fleet enrols,
+        // no offer would lead to a page. They then wait for a pause, which leaves the rate to new links.
+        let offer_ms = ENVELOPE_BYTES.div_ceil(BYTES_PER_MS);
+        let round_ms = (outdated.len() as u64 * offer_ms).saturating_sub(BURST_MS);
+        let is_futile = now_ms.saturating_sub(self.changed_ms) < round_ms;
+        self.changed_ms = now_ms;
+        for remote in outdated {
+            let mut due_ms = now_ms;
+            if is_futile {
+                self.take(remote);
+                due_ms = now_ms.saturating_add(round_ms);
             }
+            self.link_up(membership, remote, due_ms);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The directory: merging, moves, confinement, migration, limits and gossip.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use overlane_core::overlay::{
     NAME_PAGE_ENTRIES_MAX, NameEntry, NamePage, ROSTER_ENTRIES_MAX, RecoveryKey, RosterMessage,
@@ -620,6 +621,40 @@ fn law_name_gossip_repairs_losses_and_then_falls_silent() {
         2 * NAME_PAGE_ENTRIES_MAX + 1
     );
     assert_eq!(ann.learn(&owner), 1);
+}
+
+#[test]
+fn rapid_changes_hold_back_the_offers_to_a_fleet_but_not_to_a_new_link() {
+    let mut owner = Party::owner(1);
+    let ann = owner.admit(2);
+    let fleet: Vec<Did> =
+        Vec::from_iter((0..1_000).map(|number| format!("{number:039x}1").parse().unwrap()));
+    let mut gossip = NameGossip::default();
+    let offered = |gossip: &mut NameGossip, owner: &Party, times: Range<u64>| {
+        let mut offered = BTreeSet::new();
+        for now_ms in times {
+            while let Some((to, _)) = gossip.poll(&owner.state, now_ms) {
+                offered.insert(to);
+            }
+        }
+        offered
+    };
+    let start_ms = 60_000;
+    for change in 0..20 {
+        let now_ms = start_ms + 100 * change;
+        owner.name(&ann, &format!("ann{change}"));
+        gossip.handle_change(&owner.state, fleet.iter().copied(), now_ms);
+        gossip.link_up(&owner.state, ann.did(), now_ms + 1);
+        let offered = offered(&mut gossip, &owner, now_ms..now_ms + 100);
+        if change == 0 {
+            assert!(offered.len() > 300, "a single change does not wait");
+        } else {
+            assert_eq!(offered, BTreeSet::from([ann.did()]));
+        }
+        assert!(!gossip.has_updated(&owner.state, fleet[0]));
+    }
+    let pause = start_ms + 2_000..start_ms + 4_000;
+    assert_eq!(Vec::from_iter(offered(&mut gossip, &owner, pause)), fleet);
 }
 
 #[test]
